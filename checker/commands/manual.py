@@ -90,9 +90,8 @@ def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]
 
 def _option_rows(context: click.Context) -> list[str]:
     """Return the table rows of a command's options."""
-    return [
-        row for each in context.command.get_params(context) for row in _option_row(each, context)
-    ]
+    params = context.command.get_params(context)
+    return [row for each in params for row in _option_row(each, context)]
 
 
 def _option_row(parameter: click.Parameter, context: click.Context) -> Iterator[str]:

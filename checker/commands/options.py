@@ -32,9 +32,8 @@ def int_option(
 ) -> Callable[[Callable[..., Any]], Any]:
     """Return a click option for an integer from `least` to `most`, with the help text `said`."""
     given: dict[str, Any] = {} if default is None else {"default": default, "show_default": True}
-    return click.option(
-        *names, type=click.IntRange(least, most), help=said, metavar=metavar, **given
-    )
+    bounded = click.IntRange(least, most)
+    return click.option(*names, type=bounded, help=said, metavar=metavar, **given)
 
 
 def format_option_for(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:

@@ -20,9 +20,8 @@ def main() -> None:
     parser.add_argument("--repairs", metavar="NAME,...", default="")
     given = parser.parse_args()
     try:
-        repairs = with_dependencies(
-            REPAIRS if given.repaired else given.repairs.replace(",", " ").split()
-        )
+        chosen = REPAIRS if given.repaired else given.repairs.replace(",", " ").split()
+        repairs = with_dependencies(chosen)
     except DataFileError as error:
         parser.error(str(error))
     if given.wrong is None:

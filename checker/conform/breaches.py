@@ -188,9 +188,8 @@ def _read_clauses(it: MismatchContext) -> Clauses:
         yield "RDG-23"
     cursor = getattr(page, "cursor", None)
     if it.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
-        yield from (
-            ["RDG-27"] if _cursor_or_start(cursor) <= _cursor_or_start(it.args["cursor"]) else []
-        )
+        is_stuck = _cursor_or_start(cursor) <= _cursor_or_start(it.args["cursor"])
+        yield from ["RDG-27"] if is_stuck else []
     if it.finding.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
         yield from ["RDG-18"] if _cursor_or_start(it.args["cursor"]).source < len(sources) else []
     missed = it.due if isinstance(it.due, Record) else next(iter(getattr(it.due, "records", ())), 0)
@@ -224,9 +223,8 @@ def _missed_record_clauses(
     """
     start = it.args.get("offset", _cursor_or_start(it.args.get("cursor")).offset)
     stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])
-    if any(
-        e.length == 0 and stands <= e.start_offset <= missed for e in _listed_segments(it, sources)
-    ):
+    segments = _listed_segments(it, sources)
+    if any(e.length == 0 and stands <= e.start_offset <= missed for e in segments):
         yield "RDG-5"
     if stands < missed and any(
         each.start_offset == missed for each in _listed_segments(it, sources)

@@ -94,9 +94,8 @@ class InProcess:
             nonlocal asked
             asked += 1
             if answer is None or asked > self._effects:
-                raise ChannelError(
-                    "error/protocol", forbidden_request_message(asked, answer is not None)
-                )
+                why = forbidden_request_message(asked, answer is not None)
+                raise ChannelError("error/protocol", why)
             return answer(reuse_expected(effect, due))
 
         try:

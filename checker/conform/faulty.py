@@ -83,10 +83,8 @@ class FaultyBroker:
 
     def operations(self) -> Mapping[str, Operation]:
         """Return the broker's calls by name, with the defective ones replacing the correct."""
-        wrong = {
-            name: replace(OPERATIONS[name], run=run, grouped=None)
-            for name, run in self.calls.items()
-        }
+        calls = self.calls.items()
+        wrong = {name: replace(OPERATIONS[name], run=run, grouped=None) for name, run in calls}
         return {**OPERATIONS, **wrong}
 
     def adapter(self, repairs: Collection[str] = ()) -> ReferenceAdapter:

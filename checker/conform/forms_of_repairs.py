@@ -196,9 +196,8 @@ def _produce_in_range(
         kept = keep_view(front, view, request)
         return view, reply
 
-    after, reply = produce(
-        _reset_to_edge(front, range_id), range_id.topic, *given, send_command, policy_fun
-    )
+    at_edge = _reset_to_edge(front, range_id)
+    after, reply = produce(at_edge, range_id.topic, *given, send_command, policy_fun)
     return replace(after, view=kept.view, journal=kept.journal), reply
 
 

@@ -129,9 +129,8 @@ def parse_entries(where: str, found: object) -> Iterator[KnownFailure]:
     for each in found[ALSO]:
         if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
             raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
-        yield parse_entry(
-            where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each}
-        )
+        entry = {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each}
+        yield parse_entry(where, entry)
 
 
 def parse_entry(where: str, found: object) -> KnownFailure:

@@ -246,9 +246,8 @@ def read_welcome(message: Message) -> Welcome:
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
     capabilities = read_capabilities(fields(rest["capabilities"], "capabilities"))
     implementation = found["implementation"][:IMPLEMENTATION]
-    return Welcome(
-        implementation, found["ops"], found["level"], capabilities, text(rest["token"], "token")
-    )
+    token = text(rest["token"], "token")
+    return Welcome(implementation, found["ops"], found["level"], capabilities, token)
 
 
 def read_capabilities(terms: dict[str, Term]) -> Capabilities:
@@ -305,16 +304,14 @@ def protocol_schema() -> Schema:
     for name, operation in OPERATIONS.items():
         calls[f"Arguments.{name}"] = operation.schema
         calls[f"Reply.{name}"] = operation.reply.used()
+    one_of = [schema_reference(f"Message.{name}") for name in messages]
+    defined = {**BOOK, **calls, **{f"Message.{name}": schema for name, schema in messages.items()}}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$id": SCHEMA,
         "title": "A message of protocol 1: one line of JSON",
-        "oneOf": [schema_reference(f"Message.{name}") for name in messages],
-        "$defs": {
-            **BOOK,
-            **calls,
-            **{f"Message.{name}": schema for name, schema in messages.items()},
-        },
+        "oneOf": one_of,
+        "$defs": defined,
     }
 
 
@@ -342,11 +339,8 @@ def harness_schemas() -> dict[str, Schema]:
     limits = dict.fromkeys(TOLD, number)
     said = {"type": "object", "properties": limits, "required": list(limits)}
     to_broker = {"id": number, "broker": name}
-    state = {
-        "options": schema_reference("Options"),
-        "state": schema_reference("State"),
-        "ring": {"type": "array"},
-    }
+    options = schema_reference("Options")
+    state = {"options": options, "state": schema_reference("State"), "ring": {"type": "array"}}
     calls = [
         message_schema(
             "call",

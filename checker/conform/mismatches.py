@@ -269,9 +269,8 @@ def clause_of_reply(op: str, path: str) -> str:
 @cache
 def refused_by(op: str, name: str) -> str:
     """Return the id of the first clause that mentions this call and this error; empty if none."""
-    return next(
-        (each.id for each in clauses() if op in each.functions and name in each.replies), ""
-    )
+    clause_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
+    return next(clause_ids, "")
 
 
 def clause_of_refusal(op: str, replies: Iterable[object]) -> str:

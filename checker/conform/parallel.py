@@ -71,9 +71,8 @@ def run_in_workers(
     try:
         for _ in range(min(workers, len(scenarios))):
             ours, theirs = context.Pipe()
-            process = context.Process(
-                target=worker_loop, args=(make, level, shrink, theirs), daemon=True
-            )
+            args = (make, level, shrink, theirs)
+            process = context.Process(target=worker_loop, args=args, daemon=True)
             with blocked_signals():
                 process.start()
             theirs.close()

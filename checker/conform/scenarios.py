@@ -65,9 +65,8 @@ class Scenario:
     @property
     def brokers(self) -> int:
         """The number of brokers that the scenario opens."""
-        return len(
-            {step.broker for step in self.steps if isinstance(step, BrokerCall | Load | Fork)}
-        )
+        names = {step.broker for step in self.steps if isinstance(step, BrokerCall | Load | Fork)}
+        return len(names)
 
     @property
     def called_profiles(self) -> frozenset[Profile]:
@@ -208,9 +207,8 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
             raise MalformedError(f"{path}: expected a case (.toml) or a recording (.jsonl)")
         inside = path.rglob("*") if path.is_dir() else [path]
         saved = (each for each in sorted(inside) if each.suffix in {SUFFIX, RECORDED})
-        for file, named in {
-            playable_file(each, is_named=each == path): each for each in saved
-        }.items():
+        playable = {playable_file(each, is_named=each == path): each for each in saved}
+        for file, named in playable.items():
             yield replace(read_scenario(file), path=named)
 
 

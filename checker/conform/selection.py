@@ -68,9 +68,8 @@ class ConformSettings:
         except MalformedError as error:
             raise CommandError(str(error)) from None
         if not self.files:
-            drawn = (
-                walks(profiles, self.walks, self.seed) if needs_random_scenarios(self.only) else ()
-            )
+            needs_walks = needs_random_scenarios(self.only)
+            drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
             own = (each.scenario for each in probes() if each.repair in self.demanded)
             known = [*own, *map(shipped_scenario, wanted), *drawn]

@@ -56,9 +56,8 @@ class HarnessEffects(environment.Environment):
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
         """Send one request (such as a command or a read) to the harness; return the answer."""
-        answer: Any = ANSWERS[kind].decode(
-            self._send_request(kind, environment.EFFECTS[kind].encode(effect)), "answer"
-        )
+        received = self._send_request(kind, environment.EFFECTS[kind].encode(effect))
+        answer: Any = ANSWERS[kind].decode(received, "answer")
         if isinstance(answer, environment.CommandAnswer) and isinstance(
             effect, environment.CommandEffect
         ):

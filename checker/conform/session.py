@@ -189,9 +189,8 @@ class AdapterSession:
         if turn.replies:
             self._replies[self._at] = turn.replies[0]
         if turn.finding is not None:
-            return with_specific_clause(
-                replace(turn.finding, broker=step.broker), branches[0].front, ours
-            )
+            finding = replace(turn.finding, broker=step.broker)
+            return with_specific_clause(finding, branches[0].front, ours)
         if not ended.branches:
             # It took what it need not take, and nothing is said of what came of it.
             self._branches.pop(step.broker, None)

@@ -153,9 +153,8 @@ class Bench:
         try:
             channel, welcome = self._ensure_started()
         except ChannelError as error:
-            return PlayResult(
-                CallMismatch(error.outcome, 0, "", "", str(error)), 0, self.stderr_tail()
-            )
+            mismatch = CallMismatch(error.outcome, 0, "", "", str(error))
+            return PlayResult(mismatch, 0, self.stderr_tail())
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
             recorder or channel, welcome, scenario.world, level, self._knowledge, repairs
@@ -366,9 +365,8 @@ class Trial:
         if not self.is_shrunk:
             return steps, frozenset()
         near: set[CauseKey] = set()
-        small = shrink_scenario(
-            self.bench, replace(self.scenario, steps=steps), finding, self.level, near
-        )
+        scenario = replace(self.scenario, steps=steps)
+        small = shrink_scenario(self.bench, scenario, finding, self.level, near)
         return small, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:

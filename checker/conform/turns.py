@@ -240,9 +240,8 @@ class CallChecker:
             self._check_reply(self._alive[0].reply)
         if len(self._alive) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
-            return CallEnd(
-                tuple(PossibleState(each.front, each.holes) for each in self._alive), self._world
-            )
+            states = tuple(PossibleState(each.front, each.holes) for each in self._alive)
+            return CallEnd(states, self._world)
         found: dict[Frontend, Holes] = {}
         for each in self._alive:
             found[each.front] = found.get(each.front, frozenset()) | each.holes

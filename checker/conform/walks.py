@@ -136,9 +136,8 @@ def add_topic_history(walker: Walker) -> None:
             merge = commands.MergeRanges(*chance.sample(active, 2))
             walker.add_step(outer_event("authority_command", command=merge))
         else:
-            walker.add_step(
-                outer_event("authority_command", command=commands.SplitRange(chance.choice(active)))
-            )
+            split_range = commands.SplitRange(chance.choice(active))
+            walker.add_step(outer_event("authority_command", command=split_range))
     add_sealed_segments(walker)
 
 
@@ -152,9 +151,8 @@ def add_sealed_segments(walker: Walker) -> None:
         replicas = walker.some_brokers()
         register = commands.RegisterSegment(range_id, segment_id, replicas, start)
         walker.add_step(outer_event("authority_command", command=register))
-        append = outer_event(
-            "store_append", segment=segment_id, base_offset=start, records=walker.records()
-        )
+        records = walker.records()
+        append = outer_event("store_append", segment=segment_id, base_offset=start, records=records)
         walker.add_step(append)
         stored = walker.end_of(segment_id, start) - start
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
@@ -216,14 +214,13 @@ def replicate_fault(walker: Walker, at: int) -> Injected:
     The append fails, whether the batch was stored or not; or it lands at another offset; or it
     meets a fence that no broker here knows of.
     """
-    answer = walker.chance.choice(
-        (
-            replies.Failed("no_quorum"),
-            replies.Failed("timeout"),
-            replies.Sealed(Offset(walker.chance.randrange(6))),
-            replies.Appended(Offset(walker.chance.randrange(1, 9))),
-        )
+    answers = (
+        replies.Failed("no_quorum"),
+        replies.Failed("timeout"),
+        replies.Sealed(Offset(walker.chance.randrange(6))),
+        replies.Appended(Offset(walker.chance.randrange(1, 9))),
     )
+    answer = walker.chance.choice(answers)
     return Injected("replicate", at, answer, walker.evenly())
 
 

@@ -484,9 +484,8 @@ def allowed_read_results(
     """
     found = []
     for front in fronts:
-        for operation in allowed_operations(
-            asked, front, world, repairs, [e.effect for e in heard]
-        ):
+        effects = [e.effect for e in heard]
+        for operation in allowed_operations(asked, front, world, repairs, effects):
             for knows in (None, front):
                 ahead = ReplayingStores(asked, world, heard, knows)
                 found.append(ahead.way(operation, *operation.run(front, asked.args, ahead)))

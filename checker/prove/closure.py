@@ -106,10 +106,8 @@ def _are_assumed_replicas(replicas: object, seq: int, *, is_sealed: bool) -> boo
 
 
 def _roll_has_assumed_form(roll: Roll) -> bool:
-    return (
-        roll.range_id == roll.segment_id.range_id == variables.RANGE
-        and roll.primary == first_replicas(roll.segment_id.seq)[0]
-    )
+    is_of_range = roll.range_id == roll.segment_id.range_id == variables.RANGE
+    return is_of_range and roll.primary == first_replicas(roll.segment_id.seq)[0]
 
 
 def _batch_has_assumed_form(sent: Dispatch) -> bool:

@@ -165,11 +165,9 @@ def consume_obligation(
         front = reader.front
         answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
         before = reader.shown(asked=lambda: f"{budget} records from {at(cursor)}")
-        claims = [
-            claim(reading.an_empty_budget_is_refused, budget, answer),
-            claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer),
-            *primary_read_claims(reader),
-        ]
+        budget_claim = claim(reading.an_empty_budget_is_refused, budget, answer)
+        failure_claim = claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
+        claims = [budget_claim, failure_claim, *primary_read_claims(reader)]
         if isinstance(answer, Page):
             claims += _page_claims(draw, reader, reader.page_read(cursor, budget, answer))
         yield ProofStep("a page", before, before | lazy_answer_text(answer), tuple(claims))
@@ -190,10 +188,8 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
         )
         law = reading.a_range_whose_end_is_unknown_serves_no_page
         seen = seen_by(front, reader.range_id)
-        claims = (
-            claim(reading.an_empty_budget_is_refused, budget, answer),
-            claim(law, seen, answer),
-        )
+        of_budget = claim(reading.an_empty_budget_is_refused, budget, answer)
+        claims = (of_budget, claim(law, seen, answer))
         yield ProofStep("a page", before, before | lazy_answer_text(answer), claims)
 
     return consume_while_unrecovered
@@ -252,11 +248,9 @@ def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
         before = reader.shown(asked=lambda: f"{budget} records from {cursor}")
         claims: list[Claim] = []
         if isinstance(answer, HistoryPage):
-            claims = [
-                claim(reading.a_page_of_a_history_is_further_on, cursor, answer),
-                _history_claim(draw, reader, cursor, answer),
-                *primary_read_claims(reader),
-            ]
+            advances = claim(reading.a_page_of_a_history_is_further_on, cursor, answer)
+            of_history = _history_claim(draw, reader, cursor, answer)
+            claims = [advances, of_history, *primary_read_claims(reader)]
         yield ProofStep(
             "a page of a history", before, before | lazy_answer_text(answer), tuple(claims)
         )

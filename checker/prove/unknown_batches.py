@@ -226,12 +226,10 @@ def symbolic_bounds(world: AnySizes) -> Mapping[str, str]:
     said = "at any number of bytes from 1 on"
     if not world.unknowns.is_rolled:
         said = "none: more bytes than all batches have fill a segment"
-    return {
-        **world.plain.bounds,
-        "batches": f"{each}: each of any number of records from 1 on, each of {LEAST_BYTES} bytes"
-        " or more",
-        "size roll": said,
-    }
+    batches = (
+        f"{each}: each of any number of records from 1 on, each of {LEAST_BYTES} bytes or more"
+    )
+    return {**world.plain.bounds, "batches": batches, "size roll": said}
 
 
 def _with_threshold(value: Hashable, threshold: ByteSize) -> Hashable:

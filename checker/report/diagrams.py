@@ -389,11 +389,8 @@ def style_svg(svg: str, drawing: GraphDrawing) -> str:
     """
     svg = svg[svg.index("<svg") :]
     svg = re.sub(r'(stroke|fill)="black"', r'\1="currentColor"', svg)
-    svg = re.sub(
-        r'<svg width="(\d+)pt" height="\d+pt"',
-        r'<svg width="100%" style="max-width:\1pt;min-width:min(\1pt,34rem)"',
-        svg,
-    )
+    fluid = r'<svg width="100%" style="max-width:\1pt;min-width:min(\1pt,34rem)"'
+    svg = re.sub(r'<svg width="(\d+)pt" height="\d+pt"', fluid, svg)
     svg = re.sub(r' font-family="[^"]*"', "", svg)
     # Pictures stand together on a page: what has a name in one of them has it in no other.
     svg = re.sub(r"<title>[^<]*</title>|</?a\b[^>]*>", "", svg)

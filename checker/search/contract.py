@@ -93,11 +93,8 @@ def _duplicate_name_errors(model: Model) -> Iterator[ModelFlaw]:
     laws = [law.name for law in model.laws]
     laws += [law.name for law in model.step_laws]
     laws += [goal.name for goal in model.progress]
-    kinds = (
-        ("steps", [step.name for step in model.steps]),
-        ("invariants", laws),
-        ("goals", [goal.name for goal in model.goals]),
-    )
+    steps = [step.name for step in model.steps]
+    kinds = (("steps", steps), ("invariants", laws), ("goals", [goal.name for goal in model.goals]))
     for what, names in kinds:
         for name in _duplicates(names):
             yield ModelFlaw(model.name, f"{model.name}: two of its {what} are called {name!r}")
@@ -226,11 +223,8 @@ def _copier_for(kind: Any) -> Callable[[Any], object]:  # noqa: ANN401 - any cla
         return _copy_dataclass
     if kind is str:
         return "".join
-    return (
-        (lambda value: value)
-        if kind in ATOMS or issubclass(kind, Enum | FunctionType)
-        else _deepcopy
-    )
+    is_atom = kind in ATOMS or issubclass(kind, Enum | FunctionType)
+    return (lambda value: value) if is_atom else _deepcopy
 
 
 @cache

@@ -99,11 +99,8 @@ class Evaluation:
 
         The limits are numbered after the goals.
         """
-        asked = [
-            (place, each)
-            for place, law in enumerate(model.laws)
-            for each in _split_per_variable(law)
-        ]
+        laws = enumerate(model.laws)
+        asked = [(place, each) for place, law in laws for each in _split_per_variable(law)]
         self.laws = [
             Property(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
         ]

@@ -240,10 +240,8 @@ class Fingerprints:
         return text
 
     def _describe_members(self, value: object) -> str:
-        members = [
-            repr(each) if type(each) in ATOMS else self._describe(each)
-            for each in self._members(value)
-        ]
+        held = self._members(value)
+        members = [repr(each) if type(each) in ATOMS else self._describe(each) for each in held]
         text = f"{type(value).__name__}({','.join(members)})"
         return text if len(text) < SHORT else digest(text)
 

@@ -319,12 +319,8 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     positions = tables.positions_of(part_names)
     exchange = Permutation(positions, tuple(steps[name] for name in step_names))
     for step, other in enumerate(exchange.steps):
-        if any(
-            {exchange.parts[part] for part in mine} != set(its)
-            for mine, its in zip(
-                _step_variables(tables, step), _step_variables(tables, other), strict=True
-            )
-        ):
+        matched = zip(_step_variables(tables, step), _step_variables(tables, other), strict=True)
+        if any({exchange.parts[part] for part in mine} != set(its) for mine, its in matched):
             raise ModelError(
                 f"the symmetry {symmetry.name}: {model.steps[other].name} does not read and"
                 f" write what {model.steps[step].name} does"

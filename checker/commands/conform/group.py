@@ -75,9 +75,8 @@ def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> 
         broker = faulty_broker_named(wrong)
         if broker is None:
             names = [each.name for each in FAULTY_BROKERS]
-            raise unknown_name(
-                "defective broker", wrong, names, "malachi-model conform list --wrong"
-            )
+            hint = "malachi-model conform list --wrong"
+            raise unknown_name("defective broker", wrong, names, hint)
         adapter = broker.adapter(repairs)
     if tcp:
         serve_socket(adapter)

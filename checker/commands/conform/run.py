@@ -201,9 +201,8 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 def limit_option(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
     """Return an integer click option, limited by `configuration.BOUNDS`, with the help `said`."""
     name = f"--{option.replace('_', '-')}"
-    return click.option(
-        name, type=configuration.bounded_type(option), default=default, show_default=True, help=said
-    )
+    bounded = configuration.bounded_type(option)
+    return click.option(name, type=bounded, default=default, show_default=True, help=said)
 
 
 @click.command(context_settings={"ignore_unknown_options": True})

@@ -272,11 +272,12 @@ class CheckRun:
         if not self.seeds or any(report.trace for _, report in self.reports):
             return
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.sampling import campaign  # noqa: PLC0415 - slow to import
 
-        protocol = random_runs.Protocol(frozenset(REPAIRS))
+        protocol = campaign.Protocol(frozenset(REPAIRS))
         playing = self.remote_playing() or random_runs.on_cores(self.given["workers"])
         if REQUEST.is_made:
-            tally = random_runs.Tally()
+            tally = campaign.Tally()
         elif self.searches.is_cached:
             tally = random_runs.play_unless_cached(protocol, self.seeds, playing)
         else:

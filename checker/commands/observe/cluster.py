@@ -111,9 +111,8 @@ class ClusterOptions:
     def names(self) -> list[str]:
         """The name of the implementation that runs each frontend."""
         first = OWN if self.argv or self.config else "reference"
-        names = [
-            each.strip() for each in (self.frontends or f"{first},{first},reference").split(",")
-        ]
+        listed = (self.frontends or f"{first},{first},reference").split(",")
+        names = [each.strip() for each in listed]
         if len(names) > FRONTENDS:
             raise CommandError(f"--frontends names {len(names)}: a cluster has up to {FRONTENDS}")
         if (OWN in names) != (first == OWN):
@@ -293,15 +292,12 @@ def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[st
 def adapter_and_limits(asked: ClusterOptions) -> tuple[AdapterSpec, Limits]:
     """Return the adapter that the arguments or the configuration name, and its limits."""
     settings = {} if asked.config is None else configuration.read_configuration(asked.config)
-    limits = {
-        each: settings[each] for each in ("start_ms", "turn_ms", "effects") if each in settings
-    }
-    named = {
-        each: settings[each] for each in ("argv", "address", "tcp", "folder") if each in settings
-    }
-    return AdapterSpec(asked.argv) if asked.argv else AdapterSpec(**named), replace(
-        Limits(), **limits
-    )
+    limit_names = ("start_ms", "turn_ms", "effects")
+    limits = {each: settings[each] for each in limit_names if each in settings}
+    spec_names = ("argv", "address", "tcp", "folder")
+    named = {each: settings[each] for each in spec_names if each in settings}
+    adapter = AdapterSpec(asked.argv) if asked.argv else AdapterSpec(**named)
+    return adapter, replace(Limits(), **limits)
 
 
 def known_path_of(asked: ClusterOptions) -> Path | None:

@@ -180,9 +180,8 @@ def is_folder(path: Path) -> bool:
 def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[FileGroup]:
     """Detect the kind of each file, and return the groups of files that are judged together."""
     paths = list(map(Path, arguments))
-    repeated = (
-        {each for each in paths if paths.count(each) > 1} if len({*paths}) < len(paths) else ()
-    )
+    has_repeats = len({*paths}) < len(paths)
+    repeated = {each for each in paths if paths.count(each) > 1} if has_repeats else ()
     for path in repeated:
         is_known = is_regular_file(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
         if not (is_known or is_folder(path)):

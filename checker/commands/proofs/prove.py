@@ -406,9 +406,8 @@ def prove(
     excluded = excluded_invariants(without)
     asked = ProofSetup(segments, timeout, without=excluded, scripts=prepare_smtlib_folder(scripts))
     changed = None if defect is None else covered_defect_name(defect)
-    results = prove_all(
-        asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None
-    )
+    workers = jobs or min(2, cores())
+    results = prove_all(asked, changed, workers, is_fresh=fresh or scripts is not None)
     wanted = sorted({*(laws or invariant_names())} - asked.without)
     outcome = ProofOutcome([filter_result(result, laws) for result in results], wanted)
     outcome.downgrade_dependents(ProofOutcome(results))

@@ -238,7 +238,7 @@ class SharedRun(check_run.CheckRun):
 
     def remote_playing(self) -> Playing | None:
         """Return a function that plays random runs on the scheduler's workers, if there is one."""
-        return self.scheduler and playing_on(self.scheduler)
+        return None if self.scheduler is None else playing_on(self.scheduler)
 
     # Whole scopes
 

@@ -511,15 +511,13 @@ def route_records(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # group
     groups: dict[Any, list[Message]] = {}
     for record in args["records"]:
         position = 0 if len(blocks) == 1 else hash_position(record["key"], size)
-        owner = next(
-            (
-                one
-                for one, block in blocks
-                if block["key_start"] <= position < block["key_end"]
-                or block["key_end"] - block["key_start"] == size
-            ),
-            None,
+        owners = (
+            one
+            for one, block in blocks
+            if block["key_start"] <= position < block["key_end"]
+            or block["key_end"] - block["key_start"] == size
         )
+        owner = next(owners, None)
         if owner is None:
             return error("unroutable", maybe(record["key"]))
         groups.setdefault(owner, []).append(record)
@@ -779,9 +777,8 @@ def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 def serving_segment(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
     """Return (rank, id, segment, read offset) of the segment at or after an offset, or None."""
-    listed = sorted(
-        (one, each) for one, each in broker.view["segments"].items() if each["range_id"] == range_id
-    )
+    segments = broker.view["segments"].items()
+    listed = sorted((one, each) for one, each in segments if each["range_id"] == range_id)
     best = None
     for segment_id, segment in listed:
         start, length = segment["start_offset"], segment["length"] or 0

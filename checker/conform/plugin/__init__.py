@@ -17,16 +17,10 @@ GROUP = "conformance of a broker (malachi-model)"
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options and the ini keys that name an adapter and its configuration."""
     group = parser.getgroup("malachi-conform", GROUP)
-    group.addoption(
-        "--conform-adapter",
-        metavar="COMMAND",
-        help="judge the broker behind this adapter: each scenario is an item",
-    )
-    group.addoption(
-        "--conform-config",
-        metavar="FILE",
-        help=f"take adapter, profiles, level and known failures from FILE [{CONFIG}]",
-    )
+    of_adapter = "judge the broker behind this adapter: each scenario is an item"
+    group.addoption("--conform-adapter", metavar="COMMAND", help=of_adapter)
+    of_config = f"take adapter, profiles, level and known failures from FILE [{CONFIG}]"
+    group.addoption("--conform-config", metavar="FILE", help=of_config)
     parser.addini("conform_adapter", "the command that starts an adapter; see --conform-adapter")
     parser.addini("conform_config", "the configuration of an adapter; see --conform-config")
 

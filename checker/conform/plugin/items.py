@@ -84,9 +84,8 @@ def read_settings(path: Path | None, adapter: tuple[str, ...]) -> ConformSetting
     found: dict[str, Any] = {} if path is None else read_configuration(path)
     if adapter:
         found = {**found, "argv": adapter, "address": None, "folder": None}
-    named = AdapterSpec(
-        **{name: found[name] for name in AdapterSpec.__dataclass_fields__ if name in found}
-    )
+    given = {name: found[name] for name in AdapterSpec.__dataclass_fields__ if name in found}
+    named = AdapterSpec(**given)
     options = () if path is None else ("--config", os.path.relpath(path))
     rerun = Rerun(options, named.arguments if adapter else ())
     wanted = {

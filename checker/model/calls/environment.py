@@ -308,9 +308,8 @@ def perform_request(
             if fault.authority is not None:
                 after = replace(after, authority=fault.authority)
             answer = CommandAnswer(injected_answer(fault), fault.view)
-            return Performed(
-                after, answer, view_after_reply(fault.view, view, command, now, world.repairs)
-            )
+            seen = view_after_reply(fault.view, view, command, now, world.repairs)
+            return Performed(after, answer, seen)
         case ReplicateEffect():
             return _append_batch(world, effect, fault)
         case ReadEffect():
@@ -486,9 +485,8 @@ def fence_segment_log(
 
 def drop_segment(world: Backend, segment_id: SegmentId) -> Backend:
     """Return the environment with all copies of a segment deleted, including their fences."""
-    return replace(
-        world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
-    )
+    logs = without(world.logs, segment_id)
+    return replace(world, logs=logs, copies=without(world.copies, segment_id))
 
 
 def log_at(world: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:

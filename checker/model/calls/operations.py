@@ -110,11 +110,9 @@ def in_range_order(reply: object) -> object:
         case Produced(placements):
             return Produced(tuple(sorted(placements, key=lambda each: each.range_id)))
         case Planned(placements, dispatches):
-            return replace(
-                reply,
-                placements=tuple(sorted(placements, key=lambda each: each.range_id)),
-                dispatches=tuple(sorted(dispatches, key=lambda each: each.range_id)),
-            )
+            placed = tuple(sorted(placements, key=lambda each: each.range_id))
+            sent = tuple(sorted(dispatches, key=lambda each: each.range_id))
+            return replace(reply, placements=placed, dispatches=sent)
         case _:
             return reply
 
@@ -265,18 +263,13 @@ def operations_of(rules: Rules) -> Mapping[str, Operation]:
         after, reply = events.run_call(rules, call, front, viewed, effects)
         return after, as_transmitted(reply)
 
-    changed = (
-        name
-        for name, rule in events.RULE_OF.items()
-        if getattr(rules, rule) is not CALLS[name].function
-    )
-    return {
-        **OPERATIONS,
-        **{
-            name: replace(OPERATIONS[name], run=partial(run_rule, CALLS[name]), grouped=None)
-            for name in changed
-        },
+    named = events.RULE_OF.items()
+    changed = (name for name, rule in named if getattr(rules, rule) is not CALLS[name].function)
+    replaced = {
+        name: replace(OPERATIONS[name], run=partial(run_rule, CALLS[name]), grouped=None)
+        for name in changed
     }
+    return {**OPERATIONS, **replaced}
 
 
 def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Operation:

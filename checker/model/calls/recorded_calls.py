@@ -95,9 +95,8 @@ def write_reply(one: object) -> Term:  # noqa: PLR0911 # one case for each kind 
             return {"ok": one}
         case _:
             kind: Any = type(one)
-            facts = [
-                form.encode(getattr(one, name)) for name, form in reply_field_codecs(kind).items()
-            ]
+            codecs = reply_field_codecs(kind).items()
+            facts = [form.encode(getattr(one, name)) for name, form in codecs]
             if isinstance(one, Refusal):
                 return {"error": [one.name, *facts] if facts else one.name}
             return {"ok": facts[0] if len(facts) == 1 else facts}
@@ -290,16 +289,14 @@ def view_from_metadata(whole: Metadata, running: View) -> View:
     segments = {
         key: one for vnode in running.vnodes.values() for key, one in vnode.segments.items()
     }
-    found = replace(
-        whole,
-        ranges=Map(
-            (key, replace(one, keyspace_size=keyspace_size_of(key, ranges.get(key), whole.topics)))
-            for key, one in whole.ranges.items()
-        ),
-        segments=Map(
-            (key, fill_segment(key, one, segments.get(key))) for key, one in whole.segments.items()
-        ),
+    sized = Map(
+        (key, replace(one, keyspace_size=keyspace_size_of(key, ranges.get(key), whole.topics)))
+        for key, one in whole.ranges.items()
     )
+    filled = Map(
+        (key, fill_segment(key, one, segments.get(key))) for key, one in whole.segments.items()
+    )
+    found = replace(whole, ranges=sized, segments=filled)
     vnodes = {
         vnode: metadata_of_vnode(found, vnode, running, known.migrating)
         for vnode, known in running.vnodes.items()

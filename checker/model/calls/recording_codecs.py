@@ -174,12 +174,11 @@ def object_codec(
         found = fields(term, name)
         if not is_open:
             check_known_fields(found, known, name)
-        return maker(
-            **{
-                each: part.decode(field(found, each, name), f"{name}.{each}")
-                for each, part in parts.items()
-            }
-        )
+        decoded = {
+            each: part.decode(field(found, each, name), f"{name}.{each}")
+            for each, part in parts.items()
+        }
+        return maker(**decoded)
 
     schema = record({name: part.used() for name, part in parts.items()})
     return Codec(fields_writer(parts, "it.{}"), decode, schema)
@@ -292,18 +291,13 @@ def _record_codec() -> Codec[Record]:
     """Return the codec of a record. Its headers are optional, and written only if it has any."""
     headers = codec_for(tuple[tuple[bytes, bytes], ...])
     known = frozenset({"offset", "key", "value", "headers"})
-    key, value, offset = (
-        codec_for(bytes | None),
-        codec_for(bytes),
-        codec_for(vocabulary.Offset | None),
-    )
+    key = codec_for(bytes | None)
+    value = codec_for(bytes)
+    offset = codec_for(vocabulary.Offset | None)
 
     def encode(one: Record) -> Term:
-        term: dict[str, Term] = {
-            "offset": one.offset,
-            "key": None if one.key is None else one.key.decode(),
-            "value": one.value.decode(),
-        }
+        key_text = None if one.key is None else one.key.decode()
+        term: dict[str, Term] = {"offset": one.offset, "key": key_text, "value": one.value.decode()}
         if one.headers:
             term["headers"] = headers.encode(one.headers)
         return term
@@ -413,13 +407,11 @@ def _command_codec() -> Codec[Command]:
                 raise wrong_value(name, "a command", term)
 
     unknown = {"type": "string", "not": {"enum": list(COMMANDS)}}
-    schema = any_of(
-        *(
-            fixed_array({"const": tag}, *(part.used() for part in found.values()))
-            for tag, found in parts.items()
-        ),
-        {"type": "array", "prefixItems": [unknown], "minItems": 1},
+    tagged = (
+        fixed_array({"const": tag}, *(part.used() for part in found.values()))
+        for tag, found in parts.items()
     )
+    schema = any_of(*tagged, {"type": "array", "prefixItems": [unknown], "minItems": 1})
     return Codec(memoize(encode, KEPT), decode, schema)
 
 
@@ -430,9 +422,8 @@ def _retention_codec() -> Codec[RetentionPolicy]:
     def decode(term: Term, name: str) -> RetentionPolicy:
         given = fields(term, name)
         check_known_fields(given, frozenset(limits), name)
-        return RetentionPolicy(
-            **{key: limits[key].decode(value, f"{name}.{key}") for key, value in given.items()}
-        )
+        decoded = {key: limits[key].decode(value, f"{name}.{key}") for key, value in given.items()}
+        return RetentionPolicy(**decoded)
 
     schemas = {key: limit.schema for key, limit in limits.items()}
     return Codec(fields_writer(limits, "it.{}"), decode, record({}, **schemas))
@@ -501,19 +492,14 @@ def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
 
 def _log_codec() -> Codec[Log]:
     """Return the codec of a log: its start, end and fence, and only the keys of its records."""
-    keys, ends = (
-        codec_for(tuple[bytes | None, ...]),
-        _nullable_codec(_fixed_list_codec(Latch, NATURAL, NATURAL)),
-    )
+    keys = codec_for(tuple[bytes | None, ...])
+    ends = _nullable_codec(_fixed_list_codec(Latch, NATURAL, NATURAL))
 
     def encode(one: Log) -> Term:
         latch = one.latch
-        return {
-            "start": one.start,
-            "end": one.end,
-            "fence": None if latch is None else [latch.end, latch.byte_size],
-            "keys": keys.encode(each.key for each in one.records),
-        }
+        fence: Term = None if latch is None else [latch.end, latch.byte_size]
+        held = keys.encode(each.key for each in one.records)
+        return {"start": one.start, "end": one.end, "fence": fence, "keys": held}
 
     def decode(term: Term, name: str) -> Log:
         found = fields(term, name)

@@ -347,12 +347,8 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
             raise MalformedError(f"{path} names a key twice")
         return Map(found)
 
-    pair: Schema = {
-        "type": "array",
-        "prefixItems": [keys.used(), values.used()],
-        "minItems": 2,
-        "maxItems": 2,
-    }
+    both = [keys.used(), values.used()]
+    pair: Schema = {"type": "array", "prefixItems": both, "minItems": 2, "maxItems": 2}
     return Codec(encode, decode, tagged_schema("#map", {"type": "array", "items": pair}))
 
 
@@ -543,10 +539,8 @@ def optional_of(codec: Codec[Value]) -> Codec[Value | None]:
 
     It writes `{"tag": "some", "value": x}` or `{"tag": "none", "value": {"#tup": []}}`.
     """
-    either = union_of(
-        constant_case("none", None),
-        whole_value_case("some", lambda value: value is not None, codec),
-    )
+    none = constant_case("none", None)
+    either = union_of(none, whole_value_case("some", lambda value: value is not None, codec))
     write, nothing = codec.encode, either.encode(None)
 
     def encode(value: Value | None) -> Term:

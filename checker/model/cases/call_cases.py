@@ -359,9 +359,8 @@ class CallCaseRun:
                 made = self.change_replica(step)
             case CallStep():
                 args = {key: self.resolve_references(value) for key, value in step.args.items()}
-                made = self.caller.call(
-                    step.frontend, step.call, args, decode_answers(step.answers)
-                )
+                answers = decode_answers(step.answers)
+                made = self.caller.call(step.frontend, step.call, args, answers)
         if step.keep is not None:
             if step.keep in self.kept:
                 raise MalformedError(f"keep is {step.keep!r}, and an earlier step has that name")
@@ -416,9 +415,8 @@ class CallCaseRun:
     def shown(self, *, has_store: bool = True) -> dict[str, Term]:
         """Return the encoded frontends, control plane and, if `has_store`, store, by name."""
         machine = self.caller.machine
-        fronts: dict[str, Term] = {
-            name: STATE.encode(front) for name, front in sorted(machine.frontends.items())
-        }
+        by_name = sorted(machine.frontends.items())
+        fronts: dict[str, Term] = {name: STATE.encode(front) for name, front in by_name}
         _, fronts["plane"], fronts["store"] = machine.shown("", has_store=has_store)
         return fronts
 
@@ -448,9 +446,8 @@ class CallCaseRun:
             who = f"{made.frontend} calls {made.call}"
             expected = abridged(found.expected)
             observed = abridged(found.observed)
-            self.departures.append(
-                case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
-            )
+            mismatch = case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
+            self.departures.append(mismatch)
 
     def check_error_name(self, expected: Term, made: MadeCall) -> None:
         """Raise MalformedError if a step expects an error with an unknown name.

@@ -121,16 +121,14 @@ class CaseJudge:
         ]
         after, judge = snapshot(self.machine, self._caller), self.of(self._caller)
         found = []
-        for invariant, findings in judge.take(
-            event, self._before, after, self._failover_events(event), made_up
-        ):
+        failovers = self._failover_events(event)
+        for invariant, findings in judge.take(event, self._before, after, failovers, made_up):
             name, known = invariant.__name__, finding_named(findings[0]) if findings else None
             if name not in self._reported:
                 self._reported.add(name)
                 title = None if known is None else f"{known.name} {known.title}"
-                found.append(
-                    Violated(number, name, clause_cited(invariant), in_words(invariant), title)
-                )
+                clause = clause_cited(invariant)
+                found.append(Violated(number, name, clause, in_words(invariant), title))
         return tuple(found)
 
     def _as_event(self, made: MadeCall, before: Frontend | None, *, is_planned: bool) -> AnyEvent:

@@ -99,8 +99,7 @@ def _with_real_names(played: list[RunStep]) -> list[RunStep]:
         if isinstance(command, RegisterSegment)
     }
     fronts = (front for step in played for front in step.fronts.values())
-    names = real_broker_names(
-        options, {it for front in fronts for it in front.options.brokers}, placed
-    )
+    brokers = {it for front in fronts for it in front.options.brokers}
+    names = real_broker_names(options, brokers, placed)
     keyspace_size = min((each.keyspace_size for each in topics), default=1)
     return [*map(make_renamer(options, keyspace_size, names), played)]

@@ -147,16 +147,13 @@ def parse_deviations(document: bytes) -> Deviations:
         table = fields(parse_line(document, STRICT), "the table")
     except (UnicodeDecodeError, UnreadableError) as error:
         raise terms.MalformedError(str(error)) from None
-    terms.check_known_fields(
-        table, frozenset({"implementation", "recordings", "deviations"}), "the table"
-    )
+    known = frozenset({"implementation", "recordings", "deviations"})
+    terms.check_known_fields(table, known, "the table")
     implementation = text(field(table, "implementation", ""), "implementation")
     recorded = fields(field(table, "recordings", ""), "recordings")
-    return Deviations(
-        implementation=implementation,
-        recordings={name: count(calls, f"recordings.{name}") for name, calls in recorded.items()},
-        kinds=parse_entries(field(table, "deviations", "")),
-    )
+    counts = {name: count(calls, f"recordings.{name}") for name, calls in recorded.items()}
+    kinds = parse_entries(field(table, "deviations", ""))
+    return Deviations(implementation=implementation, recordings=counts, kinds=kinds)
 
 
 def parse_entries(term: terms.Term) -> tuple[Deviation, ...]:

@@ -154,9 +154,8 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
         if made.departs_at is not None:  # later steps would script answers that no longer fit
             taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
-        return replace(
-            exported, case=case_files.written(cut_at_violation(made.case(Heading(name, about))))
-        )
+        text = case_files.written(cut_at_violation(made.case(Heading(name, about))))
+        return replace(exported, case=text)
     return exported
 
 
@@ -168,9 +167,8 @@ def cut_at_violation(case: CallCase) -> CallCase:
     broken = run_call_case(case).broken
     if not broken:
         return case
-    return replace(
-        case, steps=case.steps[: broken[0].step], breaks=Breaks(broken[0].law, broken[0].step)
-    )
+    breaks = Breaks(broken[0].law, broken[0].step)
+    return replace(case, steps=case.steps[: broken[0].step], breaks=breaks)
 
 
 def export_case(case: Case) -> ExportedRun:

@@ -109,11 +109,9 @@ class Testbed:
     def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
         """Return frontend `name`, the control plane and the store (if `has_store`), encoded."""
         front = self.frontends.get(name)
-        return (
-            None if front is None else STATE.encode(front),
-            PLANE.encode(self.world.authority),
-            STORE.encode(self.world.logs) if has_store else None,
-        )
+        state = None if front is None else STATE.encode(front)
+        plane = PLANE.encode(self.world.authority)
+        return state, plane, STORE.encode(self.world.logs) if has_store else None
 
 
 def new_testbed(header: Preamble) -> Testbed:
@@ -296,9 +294,8 @@ def put_cache(
     turn: CallContext, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
     """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
-    turn.front = turn.machine.rules.put_cache(
-        turn.front, without_vnodes(turn.authority, blank), unreachable
-    )
+    view = without_vnodes(turn.authority, blank)
+    turn.front = turn.machine.rules.put_cache(turn.front, view, unreachable)
     return Ok()
 
 
@@ -393,10 +390,8 @@ def coordinator_call_spec(function: Callable[..., object], **said_as: str) -> Ca
 
     The function is given the control plane's current metadata.
     """
-    taken = {
-        name: each._replace(said_as=said_as.get(name, name))
-        for name, each in recorded_calls.arguments_of(function).items()
-    }
+    arguments = recorded_calls.arguments_of(function).items()
+    taken = {name: each._replace(said_as=said_as.get(name, name)) for name, each in arguments}
 
     def run(turn: CallContext, args: Mapping[str, Any]) -> object:
         rule = getattr(turn.machine.rules, function.__name__, function)

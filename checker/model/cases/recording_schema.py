@@ -179,10 +179,8 @@ def recording_schema() -> Schema:
 def arguments_schema(name: str) -> Schema:
     """Return the schema of the named call's arguments."""
     entry = CALLS[name]
-    taken = {
-        each.said_as: OWN.get((name, each.said_as)) or each.form.used()
-        for each in entry.arguments.values()
-    }
+    arguments = entry.arguments.values()
+    taken = {each.said_as: OWN.get((name, each.said_as)) or each.form.used() for each in arguments}
     if entry.has_effects:
         taken["fault"] = record({}, **dict.fromkeys(KINDS, ref("fault")))
     required = {each: taken.pop(each) for each in sorted(entry.required)}

@@ -43,9 +43,8 @@ def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Rec
 def _find_key_at_position(position: int, length: int, keyspace_size: int) -> bytes | None:
     """Return a key of this length that hashes to `position`; None after `MOST_TRIES` failures."""
     keys = ("".join(each).encode() for each in islice(product(ALPHABET, repeat=length), MOST_TRIES))
-    return next(
-        (each for each in keys if hashing.position_of(each, keyspace_size) == position), None
-    )
+    keys_there = (each for each in keys if hashing.position_of(each, keyspace_size) == position)
+    return next(keys_there, None)
 
 
 def real_broker_names(
@@ -103,9 +102,8 @@ def make_renamer(
             make: Any = getattr(value, "_make", type(value))
             return make(map(renamed, value))
         if is_dataclass(value) and not isinstance(value, type):
-            return replace(
-                value, **{it.name: renamed(getattr(value, it.name)) for it in fields(value)}
-            )
+            changes = {it.name: renamed(getattr(value, it.name)) for it in fields(value)}
+            return replace(value, **changes)
         return value
 
     return renamed if names or options.position_fun is not hashing.position_of else lambda it: it

@@ -482,9 +482,8 @@ def replay_recording(trace: Recording, tally: Totals) -> None:
     if is_pinned:
         tally.pinned.add(stem)
     if calls != pinned:
-        tally.malformed.append(
-            InputProblem(str(trace.path), None, wrong_length_text(calls, pinned))
-        )
+        problem = InputProblem(str(trace.path), None, wrong_length_text(calls, pinned))
+        tally.malformed.append(problem)
     if not calls:
         tally.unselected.append(
             InputProblem(str(trace.path), None, "holds no call: nothing to replay")

@@ -74,9 +74,8 @@ def case_model(world: Setup, law: str = "") -> CaseModel:
         raise MalformedError(no_such_scope(world.scope))
     model, own = model_and_target(world, scope)
     if law and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
-        strict = {
-            each.name: each for each in all_checks(model_named(scope.name)) if each.name == law
-        }
+        checks = all_checks(model_named(scope.name))
+        strict = {each.name: each for each in checks if each.name == law}
         kinds: dict[str, Any] = {
             kind: tuple(strict.get(each.name, each) for each in getattr(model, kind))
             for kind in ("laws", "step_laws", "progress")
@@ -236,14 +235,11 @@ class ScopeRun:
             return False
         after = {**before, **dict(zip(step.writes, outcome.values, strict=True))}
         self.moves.append(Move(step.name, outcome.label, after))
-        self.taken.append(
-            case_types.StepDone(outcome.label, diff_lines(self.show(before), self.show(after)))
-        )
+        changes = diff_lines(self.show(before), self.show(after))
+        self.taken.append(case_types.StepDone(outcome.label, changes))
         if not self.broken:
-            self.broken = (
-                *self.step_violations(step, before, after),
-                *self.state_violations(after),
-            )
+            of_step = self.step_violations(step, before, after)
+            self.broken = (*of_step, *self.state_violations(after))
         self.compare(number, taken, after)
         return True
 

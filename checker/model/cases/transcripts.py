@@ -183,9 +183,8 @@ class Transcript:
                 {"reply": write_reply(got), "done": got == APPLIED} if is_unanswered(got) else "ok"
             )
         if made.kind == "read":
-            own = environment.perform_request(
-                world, ReadEffect(*made.asked), None, world.authority, None
-            )
+            effect = ReadEffect(*made.asked)
+            own = environment.perform_request(world, effect, None, world.authority, None)
             is_own = got == own.answer or not (self.is_exact or isinstance(got, Failed))
             return "ok" if is_own else {"reply": write_reply(got)}
         is_heard = not isinstance(got, Failed) or got.reason == "no_quorum"
@@ -231,9 +230,8 @@ class Transcript:
         elif call == "store_fence" and message is not None and "is_failover" not in args:
             if segment_id not in self.world.copies:  # or the fence would close all replicas
                 held = self.world.logs.get(segment_id)
-                self._add_step(
-                    ReplicaStep(args["broker"], segment, holds=len(held.records if held else ()))
-                )
+                held_count = len(held.records if held else ())
+                self._add_step(ReplicaStep(args["broker"], segment, holds=held_count))
             self._add_step(case_types.MessageStep("deliver", *message, again=True))
         elif call == "store_fence":
             self._add_step(ReplicaStep(args["broker"], segment, fenced=True))

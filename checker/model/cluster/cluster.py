@@ -426,9 +426,8 @@ class Cluster:
             after = with_opening_time(after, command.segment_id, self.surroundings.now)
         if self.rules.count_version and isinstance(command, repairs.OF_OPERATORS):
             old = self.version_for(command)
-            self.set_callers(
-                versions=self.rules.count_version(self.callers.versions, command, reply)
-            )
+            versions = self.rules.count_version(self.callers.versions, command, reply)
+            self.set_callers(versions=versions)
             self.emit(Counted(reply, old, self.version_for(command)))
         self.adopt_applied(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):

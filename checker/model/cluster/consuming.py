@@ -114,9 +114,8 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
                 return
             cursor = page.cursor
 
-    _read_topic(
-        cluster, facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False), pages
-    )
+    consuming = facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False)
+    _read_topic(cluster, consuming, pages)
 
 
 @act("the whole history is read through F", "read")
@@ -144,9 +143,8 @@ def read_offsets(cluster: Cluster) -> None:
         if isinstance(reply, Refusal):
             yield reply
 
-    _read_topic(
-        cluster, facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False), pages
-    )
+    consuming = facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False)
+    _read_topic(cluster, consuming, pages)
 
 
 def _fetch_lines(now: Situation) -> Lines:
@@ -224,9 +222,8 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
 
     reply = getattr(cluster.rules, call)(cluster.front, range_id, *given, serve)
     start, budget = given or (START, 0)
-    cluster.emit(
-        Read(call, range_id, Cursor(0, start) if call == "read" else start, budget, asked, reply)
-    )
+    cursor = Cursor(0, start) if call == "read" else start
+    cluster.emit(Read(call, range_id, cursor, budget, asked, reply))
     return reply
 
 

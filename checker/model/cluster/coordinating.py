@@ -96,9 +96,8 @@ def all_come_back(cluster: Cluster) -> None:
 def _damage_lines(now: Situation) -> Lines:
     """Yield the lines that damage a broker's copies, if each segment keeps a sound majority."""
     for broker in now.live if now.disks else ():
-        damaged = now.around.damaged | {
-            (it, broker) for it in now.disks if broker in now.copies(it)
-        }
+        on_disks = {(it, broker) for it in now.disks if broker in now.copies(it)}
+        damaged = now.around.damaged | on_disks
         if all(
             2 * sum((each, it) in damaged for it in one.replica_set) < len(one.replica_set)
             for each, one in (*now.sealed, *now.heads)
@@ -125,11 +124,9 @@ def _failover_lines(now: Situation) -> Lines:
 @act(r"F fails over(?: from (b\d))?", "failover", _failover_lines, is_searched=True)
 def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
     """[HEA-8, HEA-25] Begin to fence heads with a dead or `suspected` primary or a damaged copy."""
-    rules, metadata, damaged = (
-        cluster.rules,
-        refreshed_metadata(cluster),
-        cluster.surroundings.damaged,
-    )
+    rules = cluster.rules
+    metadata = refreshed_metadata(cluster)
+    damaged = cluster.surroundings.damaged
     live = tuple(each for each in cluster.live if each != suspected)
     asked = tuple(
         (segment_id, broker, metadata.segments[segment_id].start_offset)

@@ -209,9 +209,8 @@ class Traced(Cluster):
         self._record_pending_append()
         super().adopt_applied(applied)
         if not self._depth:
-            self._record_event(
-                OuterEvent("authority_command", {"command": applied.command}, applied.reply)
-            )
+            event = OuterEvent("authority_command", {"command": applied.command}, applied.reply)
+            self._record_event(event)
 
     def close(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset

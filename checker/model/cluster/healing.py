@@ -75,10 +75,8 @@ def cut_overruns(cluster: Cluster) -> None:
 def cut_arrives(cluster: Cluster, order: Overrun) -> None:
     """Let a broker truncate its copy of a segment at the sealed edge."""
     log = cluster.copies(order.segment_id).get(order.broker)
-    if (
-        cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
-        and log is not None
-    ):
+    is_delivered = cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
+    if is_delivered and log is not None:
         cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
 
 
@@ -143,9 +141,8 @@ def copy_arrives(
         if not cluster.setup.is_joined:
             cluster.detail(f"{work.spare} gets a copy of {segment_name(work.segment_id)}")
         cluster.put("copy", work.segment_id, work.spare, copy)
-        cluster.set_surroundings(
-            damaged=cluster.surroundings.damaged - {(work.segment_id, work.spare)}
-        )
+        damaged = cluster.surroundings.damaged - {(work.segment_id, work.spare)}
+        cluster.set_surroundings(damaged=damaged)
         work = replace(work, holders=(*(each for each in whole if each != work.dead), work.spare))
     cluster.send(name_the_replica, work, seen)
 

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
 from malachi_model.checker.model.calls.rules import Copies, Rules
-from malachi_model.checker.model.cluster.state import Callers, Setup
+from malachi_model.checker.model.cluster.state import Callers, Setup, Surroundings
 from malachi_model.checker.model.promises.happenings import (
     Applied,
     Cleared,
@@ -60,6 +60,10 @@ class Cluster(Protocol):
     def callers(self) -> Callers:
         """The state kept outside the frontends: waiting produces, pending reads and cursors."""
 
+    @property
+    def surroundings(self) -> Surroundings:
+        """The environment: the clocks, and the current failures of nodes."""
+
     def copies(self, segment_id: SegmentId) -> Copies:
         """Return each broker's copy of a segment."""
 
@@ -108,9 +112,8 @@ def _active_detectors(
 
 def triggered_holes(cluster: Cluster, happening: object) -> Iterator[str]:
     """Yield the names of the known holes that an internal event of the cluster triggers."""
-    for opening in _active_detectors(cluster.rules.repairs, cluster.setup.holes).get(
-        type(happening), ()
-    ):
+    detectors = _active_detectors(cluster.rules.repairs, cluster.setup.holes)
+    for opening in detectors.get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.hole
 
@@ -507,10 +510,8 @@ def seal_includes_minority_record(it: Applied, cluster: Cluster) -> bool:
     """Return whether a seal includes a record that some majority of the replicas lacks."""
     if not isinstance(it.command, commands.SealSegment) or it.after == it.before:
         return False
-    listed, copies = (
-        _listed_segment(it.after, it.command.segment_id),
-        cluster.copies(it.command.segment_id),
-    )
+    listed = _listed_segment(it.after, it.command.segment_id)
+    copies = cluster.copies(it.command.segment_id)
     if listed is None or not listed.length:
         return False
     edge = listed.start_offset + listed.length

@@ -76,12 +76,9 @@ def _open_head(cluster: Cluster, request: Request) -> Broker | Refusal:
     (sent,) = reply.dispatches
     head = front.heads[sent.range_id]
     head = replace(head, bytes=ByteSize(head.bytes - sum(map(encoded_size, sent.records))))
-    cluster.front = replace(
-        front,
-        offsets=front.offsets.set(sent.range_id, sent.first),
-        heads=front.heads.set(sent.range_id, head),
-        rolling=before.rolling,
-    )
+    offsets = front.offsets.set(sent.range_id, sent.first)
+    heads = front.heads.set(sent.range_id, head)
+    cluster.front = replace(front, offsets=offsets, heads=heads, rolling=before.rolling)
     return sent.primary
 
 

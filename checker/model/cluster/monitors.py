@@ -246,11 +246,8 @@ def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
         if is_higher and (
             head := active_segment(metadata_of(cluster.control, range_id.topic), range_id)
         ):
-            yield (
-                mark,
-                head[1],
-                {each: (log.latch or log).end for each, log in cluster.copies(head[0]).items()},
-            )
+            ends = {each: (log.latch or log).end for each, log in cluster.copies(head[0]).items()}
+            yield mark, head[1], ends
 
 
 @monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
@@ -324,11 +321,8 @@ def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
         segment_id = it.command.segment_id
         is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
         if before := _listed_segments(it.before, segment_id.range_id):
-            yield (
-                before,
-                _listed_segments(it.after, segment_id.range_id),
-                segment_id if is_deleted else None,
-            )
+            after = _listed_segments(it.after, segment_id.range_id)
+            yield before, after, segment_id if is_deleted else None
 
 
 @monitor_for(laws.no_range_id_is_given_twice)
@@ -337,11 +331,8 @@ def _range_id_cases(it: Applied, _: Cluster) -> Cases:
     if it.after is not it.before and (topic := topic_of(it.command)):
         old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
         given = [each.seq for each in new if each not in old]
-        yield (
-            _first_unused_range_id(it.before, topic),
-            _first_unused_range_id(it.after, topic),
-            given,
-        )
+        unused = _first_unused_range_id(it.before, topic)
+        yield unused, _first_unused_range_id(it.after, topic), given
 
 
 @monitor_for(laws.a_commit_that_would_move_its_group_back_is_refused)
@@ -473,10 +464,8 @@ def _delete_order_cases(it: Cleared, cluster: Cluster) -> Cases:
 @monitor_for(laws.a_new_replica_knows_its_move)
 def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
     """Yield the segment's move count, and the move number stored in its new replica's copy."""
-    copy, seen = (
-        cluster.copies(it.segment_id).get(it.spare),
-        _placement_of(cluster.control, it.segment_id),
-    )
+    copy = cluster.copies(it.segment_id).get(it.spare)
+    seen = _placement_of(cluster.control, it.segment_id)
     if copy and copy.records and seen and seen.moves == _move_count(it.seen):
         yield seen.moves, copy.move if isinstance(copy, HealedLog) else 0
 

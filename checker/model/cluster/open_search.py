@@ -189,9 +189,8 @@ class OpenSpace(Space):
         count against the allowed number of acts.
         """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
-            left = partial(
-                self._remaining_work, messages, budget._replace(faults=budget.faults - is_faulty)
-            )
+            budget_left = budget._replace(faults=budget.faults - is_faulty)
+            left = partial(self._remaining_work, messages, budget_left)
             yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
 
     def _remaining_work(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:

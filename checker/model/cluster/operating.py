@@ -163,9 +163,8 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
     cluster.front, reply = rules.commit_offset(
         cluster.front, group, topic, Map(positions), cluster.tell
     )
-    _report_setting(
-        cluster, reply, {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()}
-    )
+    settings = {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()}
+    _report_setting(cluster, reply, settings)
     if isinstance(reply, Ok) and (active := ranges.active_range_ids(cluster.front, topic)):
         shown = rules.committed_offsets(cluster.front, group, topic)
         cluster.report(facts.Pruned(frozenset(shown).difference(active)))
@@ -309,9 +308,8 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
         split = vnodes.split_vnode if stage == "moves" else vnodes.begin_vnode_split
         cluster.control = split(view, *new)
         for topic, _ in () if stage == "moves" else vnodes.topics_moving(view, *new):
-            cluster.adopt_applied(
-                Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control)
-            )
+            applied = Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control)
+            cluster.adopt_applied(applied)
     cluster.report_disruption()
     cluster.report(facts.Changed(is_known=False))
 

@@ -374,9 +374,8 @@ def _append(
     )
     is_closing = any(each.fenced for each in copies.values())
     is_wiping = not cluster.setup.is_joined and segment_id in cluster.callers.wipes
-    cluster.report(
-        facts.Stored(segment_id, records, around.now, is_closing, is_duplicate, is_wiping)
-    )
+    stored = facts.Stored(segment_id, records, around.now, is_closing, is_duplicate, is_wiping)
+    cluster.report(stored)
     return reply
 
 

@@ -229,9 +229,8 @@ def restart(cluster: Cluster) -> None:
 def start(cluster: Cluster) -> None:
     """Start the acting frontend from a fresh read of the control plane, and recover its ranges."""
     cluster.front = cluster.rules.restart(cluster.front, cluster.on_view_read(cluster.control))
-    heads = (
-        each for each, one in vnodes.merged(cluster.control).segments.items() if one.length is None
-    )
+    segments = vnodes.merged(cluster.control).segments.items()
+    heads = (each for each, one in segments if one.length is None)
     unfenced = (
         each for each in heads if not any(one.fenced for one in cluster.copies(each).values())
     )

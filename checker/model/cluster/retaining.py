@@ -26,9 +26,8 @@ def _retention_lines(now: Situation) -> Lines:
     """Yield the lines that run retention. The open search keeps no record, or the last one."""
     sizes = ["more than 0 records", "more than 1 record", "more than 3 records"]
     ages = [f"older than {each * now.setup.window}" for each in (0, 1, 3)]
-    for limit in now.either(
-        sizes[:2][: len(now.sealed)], [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]
-    ):
+    every_limit = [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]
+    for limit in now.either(sizes[:2][: len(now.sealed)], every_limit):
         yield f"F expires what is {limit}"
     yield from now.either((), [f"F finds what is {limit}" for limit in (sizes[1], ages[1])])
 

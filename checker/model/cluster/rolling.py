@@ -58,9 +58,8 @@ def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -
 
 def _fail_fence(cluster: Cluster, roll: Roll) -> None:
     cluster.detail(f"{cluster.name} hears that {segment_name(roll.segment_id)} was not fenced")
-    cluster.report(
-        facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
-    )
+    ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
+    cluster.report(ended)
     if not cluster.is_stale:
         cluster.front = cluster.rules.forget_fence(cluster.front, roll)
         release(cluster)

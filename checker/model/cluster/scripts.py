@@ -110,7 +110,7 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     """Yield each invalid line of a script, with the reason."""
     produced: dict[str, str] = {}
     frontends = script.setup.frontends
-    acts = (said["what"] for each in script.steps if (said := STEP.fullmatch(each)))
+    acts = (step["what"] for each in script.steps if (step := STEP.fullmatch(each)))
     for line in (each for each in script.steps if not STEP.fullmatch(each)):
         yield line, f"{line!r} is no step: write `1: f1 rolls`, and then `1: goes on`"
     last = [each for each in acts if not GOES_ON.fullmatch(each)] or script.last

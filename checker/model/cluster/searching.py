@@ -160,10 +160,8 @@ class ClusterSearch:
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
         """Judge the control plane's change in step `place`; `numbers` encode its two values."""
         step = self.model.steps[place]
-        given: Any = (
-            step,
-            *({WATCHED: self.space.stepper.values[each]} for each in numbers),
-        )
+        watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
+        given: Any = (step, *watched)
         laws = [law for _, law in self.tables.step_invariants(place) if not law.together]
         return Verdicts(
             frozenset(law.name for law in laws if not step_invariant_holds(law, *given)),
@@ -207,9 +205,8 @@ class ClusterSearch:
                 broken = self._said[_transition_group(state, move)].broken
                 law: StepLaw = next(each for each in self.model.step_laws if each.name in broken)
                 own = self.space.moves(state, move[0])
-                return trace_through(
-                    self.tables, self._path_to(state), law, (move[0], own.index(move))
-                )
+                path = self._path_to(state)
+                return trace_through(self.tables, path, law, (move[0], own.index(move)))
         if found is None:
             return None
         way = self._path_to(self._planes[found[0]])

@@ -116,10 +116,8 @@ class Script:
     def in_words(self, faults: int) -> Mapping[str, str]:
         """Describe the script's settings and limits, such as its faults, for the search report."""
         size = f"at {self.roll_at} record{'' if self.roll_at == 1 else 's'}"
-        written = {
-            "together": " | ".join(map("; ".join, self.together)) or "none",
-            "last": "; ".join(self.last) or "none",
-        }
+        together = " | ".join(map("; ".join, self.together)) or "none"
+        written = {"together": together, "last": "; ".join(self.last) or "none"}
         chosen = {"acts": f"at most {self.acts}, of {', '.join(self.anytime) or 'any kind'}"}
         acts = {"first": "; ".join(self.first) or "none", **(chosen if self.acts else written)}
         return {

@@ -373,9 +373,8 @@ class Stepper:
             source, place = pending.pop()
             one = self._recall_or_run(self._call_and_memo(source, place, None, scripted), now)
             if fault_at is not None and 0 < fault_at <= one.chances:
-                one = self._recall_or_run(
-                    self._call_and_memo(source, place, fault_at, scripted), now
-                )
+                call = self._call_and_memo(source, place, fault_at, scripted)
+                one = self._recall_or_run(call, now)
                 fault_at = None
             elif fault_at is not None:
                 fault_at -= one.chances
@@ -445,15 +444,8 @@ class Stepper:
         told = self._intern_facts(cluster.facts, is_wrong=call.task.is_wrong)
         possible = tuple(cluster.possible) if call.scripted else ()
         left = tuple(cluster.scripted)
-        return Done(
-            cluster.watched.changes(),
-            sent,
-            told,
-            (*cluster.facts,),
-            cluster.chances,
-            possible,
-            left,
-        )
+        written = cluster.watched.changes()
+        return Done(written, sent, told, (*cluster.facts,), cluster.chances, possible, left)
 
     def _intern_facts(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
         """Return the shared `Told` for the facts, without trace phrases and trailing `Acting`."""
@@ -485,10 +477,8 @@ class Stepper:
         observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
         observer.take(told.facts)
         touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
-        (harmed, spoken), (slipped, checked) = (
-            broken_and_met(observer.answers),
-            repair_verdicts(told.facts),
-        )
+        harmed, spoken = broken_and_met(observer.answers)
+        slipped, checked = repair_verdicts(told.facts)
         broken, met = harmed | slipped, spoken | checked
         plain = self.verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))

@@ -203,9 +203,8 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
         return answered, reply
     topic = (request.range_id if isinstance(request, SplitRange) else request.first).topic
     metadata = metadata_of(view, topic)
-    retired, reply = original(
-        with_metadata(view, topic, replace(metadata, segments=Map())), request
-    )
+    emptied = with_metadata(view, topic, replace(metadata, segments=Map()))
+    retired, reply = original(emptied, request)
     after = replace(metadata_of(retired, topic), segments=metadata.segments)
     return with_metadata(view, topic, after), reply
 
@@ -288,9 +287,8 @@ def segments_carried(original: Answering, view: View, request: Command) -> Answe
     """[RNG-47] A split gives the segments of the parent to the first child."""
 
     def move_segments(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
-        moved = {
-            each: replace(segment, range_id=left) for each, segment in segments_of(metadata, parent)
-        }
+        of_parent = segments_of(metadata, parent)
+        moved = {each: replace(segment, range_id=left) for each, segment in of_parent}
         return replace(metadata, segments=metadata.segments.update(moved))
 
     return alter_split(original, view, request, move_segments)

@@ -71,7 +71,6 @@ def find_harm(defect: Defect) -> tuple[str, Trace] | None:
 
 def _candidate_scopes(defect: Defect) -> Iterator[str]:
     """Yield the scopes that `harms.toml` lists for a defect, then all of `CLIENT_SCOPES`."""
-    yield from (
-        scope for scope, names in _harm_entries()["shown"].items() if defect.name in names.split()
-    )
+    shown = _harm_entries()["shown"].items()
+    yield from (scope for scope, names in shown if defect.name in names.split())
     yield from CLIENT_SCOPES

@@ -60,9 +60,8 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
 def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
     """Build a model, and remove the named invariants from it."""
     model = build()
-    return replace(
-        judged_by(model, names_of(model) - {*laws}), goals=model.goals, limits=model.limits
-    )
+    judged = judged_by(model, names_of(model) - {*laws})
+    return replace(judged, goals=model.goals, limits=model.limits)
 
 
 def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:

@@ -192,9 +192,8 @@ def candidates_with_failed_copies(
     original: Callable[..., Asked], metadata: Metadata, live: Collection[Broker], failed: Failed
 ) -> Asked:
     """[HEA-8] Choose all live replicas for a failover's fences, even those with failed copies."""
-    sets = {
-        each: metadata.segments[each].replica_set for each, _ in original(metadata, live, failed)
-    }
+    candidates = original(metadata, live, failed)
+    sets = {each: metadata.segments[each].replica_set for each, _ in candidates}
     return tuple((each, tuple(one for one in found if one in live)) for each, found in sets.items())
 
 

@@ -129,12 +129,8 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
         for step in model.steps
         if "coordinator" in step.reads
     )
-    return replace(
-        model,
-        initial={**model.initial, "coordinator 2": None},
-        steps=(*model.steps, *steps),
-        step_laws=(),
-    )
+    initial = {**model.initial, "coordinator 2": None}
+    return replace(model, initial=initial, steps=(*model.steps, *steps), step_laws=())
 
 
 def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
@@ -160,14 +156,9 @@ def with_duplicates(model: Model) -> Model:
     """
     appending = [step for step in model.steps if step.rule_name == "append"]
     doubled = {step.name: _duplicating_step(step) for step in appending}
-    return replace(
-        model,
-        initial={**model.initial, **{_duplicate_name(step): None for step in appending}},
-        steps=(
-            *(doubled.get(step.name, step) for step in model.steps),
-            *map(_redelivery_step, appending),
-        ),
-    )
+    initial = {**model.initial, **{_duplicate_name(step): None for step in appending}}
+    steps = (doubled.get(step.name, step) for step in model.steps)
+    return replace(model, initial=initial, steps=(*steps, *map(_redelivery_step, appending)))
 
 
 def _duplicate_name(step: Step) -> str:
@@ -216,10 +207,8 @@ def _redelivery_step(step: Step) -> Step:
             relabel(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
         ]
 
-    reads, writes = (
-        (_duplicate_name(step), *step.reads[1:]),
-        (_duplicate_name(step), *step.writes[1:]),
-    )
+    duplicate = _duplicate_name(step)
+    reads, writes = (duplicate, *step.reads[1:]), (duplicate, *step.writes[1:])
     return replace(
         step, name=f"{step.name} once more", reads=reads, writes=writes, rule=rule, guard=None
     )

@@ -188,17 +188,15 @@ def finding_of(entry: dict[str, Any]) -> Finding:
         tuple(StillFails(**each) for each in remedy.pop(name, ()))
         for name in ("gives_up", "leaves")
     )
-    return replace(
-        finding,
-        remedy=Remedy(
-            **with_tuples(remedy),
-            gives_up=gives_up,
-            leaves=leaves,
-            functions=functions,
-            build=partial(model_with_invariant, law, mode, functions, bounds),
-            without=without,
-        ),
+    made = Remedy(
+        **with_tuples(remedy),
+        gives_up=gives_up,
+        leaves=leaves,
+        functions=functions,
+        build=partial(model_with_invariant, law, mode, functions, bounds),
+        without=without,
     )
+    return replace(finding, remedy=made)
 
 
 def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:

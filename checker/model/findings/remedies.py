@@ -235,9 +235,8 @@ def with_dropped_heads_sealed(before: Frontend, after: Frontend) -> Frontend:
     for range_id, head in before.heads.items():
         if range_id not in after.heads and range_id not in after.fencing:
             length = Count(after.offsets[range_id] - head.start_offset)
-            after = refreshing.replay_journal(
-                after, [SealSegment(head.id, length, ByteSize(0), NOW)]
-            )
+            journal = [SealSegment(head.id, length, ByteSize(0), NOW)]
+            after = refreshing.replay_journal(after, journal)
     return after
 
 
@@ -390,13 +389,10 @@ def ids_go_on(original: Callable[[View, int], View], view: View, bits: int) -> V
     metadata = metadata_of(made, topic)
     ((_, root),) = metadata.ranges.items()
     following = before.next_range_seq
-    renamed = replace(
-        metadata,
-        topics=metadata.topics.set(
-            topic, replace(metadata.topics[topic], next_range_seq=Sequence(following + 1))
-        ),
-        ranges=Map({RangeId(topic, following): root}),
+    topics = metadata.topics.set(
+        topic, replace(metadata.topics[topic], next_range_seq=Sequence(following + 1))
     )
+    renamed = replace(metadata, topics=topics, ranges=Map({RangeId(topic, following): root}))
     return replace(made, vnodes=Map(dict.fromkeys(made.vnodes, renamed)))
 
 

@@ -129,9 +129,8 @@ def _is_about(command: Command, range_id: RangeId) -> bool:
 def copy_of(log: Log) -> truth.Copy:
     """Convert one replica's log to `Copy`, the type that invariants take as an argument."""
     latch = log.latch
-    return truth.Copy(
-        log.start, log.records, None if latch is None else (latch.end, latch.byte_size)
-    )
+    fence = None if latch is None else (latch.end, latch.byte_size)
+    return truth.Copy(log.start, log.records, fence)
 
 
 @IdentityCached

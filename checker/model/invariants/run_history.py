@@ -294,9 +294,8 @@ class RunLog:
         if isinstance(event, Event) and isinstance(event.reply, replies.Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
                 if kind == "replicate" and isinstance(answer, replies.Appended):
-                    yield AckedBatch(
-                        _as_acked(sent.segment_id, answer.last, sent.records), at not in made_up
-                    )
+                    acked = _as_acked(sent.segment_id, answer.last, sent.records)
+                    yield AckedBatch(acked, at not in made_up)
         elif event.call == "adopt_offsets":
             segment_id, last = event.args["segment"], event.args["last"]
             landed = self.landed.pop((segment_id, last), None)
@@ -456,7 +455,5 @@ def queues_before_and_after(
         if (*place, record.value) in known or (*place, record.value) not in ids:
             new.ids[place] = ids.setdefault((*place, record.value), str(len(ids)).encode())
     for key in dict.fromkeys(record.key for _, record in heard):
-        yield (
-            tuple(each for each in old.at(key) if each.key == key),
-            tuple(each for each in new.at(key) if each.key == key),
-        )
+        earlier = tuple(each for each in old.at(key) if each.key == key)
+        yield earlier, tuple(each for each in new.at(key) if each.key == key)

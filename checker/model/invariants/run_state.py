@@ -84,11 +84,9 @@ class RunState(Queries):
         if self.plane is not self.before.plane:
             return get_args(Need)
         is_read = self.event.call == "read_consume" or self.history.read_last
-        return (
-            *(("copies", "primaries", "logs", "replicas", "reader") if self.touched else ()),
-            *(("batches", "spans", "past") if self.history.latest else ()),
-            *(("delivered", "consumers") if is_read else ()),
-        )
+        of_stores = ("copies", "primaries", "logs", "replicas", "reader") if self.touched else ()
+        of_batches = ("batches", "spans", "past") if self.history.latest else ()
+        return (*of_stores, *of_batches, *(("delivered", "consumers") if is_read else ()))
 
     def follow(self, made_up: Collection[int]) -> None:
         """Add this event to the history, and set `relisted`, `touched`, `shaken` and `doubled`."""

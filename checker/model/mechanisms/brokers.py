@@ -130,14 +130,9 @@ class _BrokerAppend:
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
         yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
         if self.world.may(FaultKind.MISS):
+            label = f"{name} short"
             yield fault(
-                f"{name} short",
-                "append short",
-                reads,
-                writes,
-                self.deliver_to_some,
-                sent,
-                makes=APPEND,
+                label, "append short", reads, writes, self.deliver_to_some, sent, makes=APPEND
             )
 
     def takes(self, slot: Hashable) -> bool:

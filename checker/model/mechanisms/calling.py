@@ -140,15 +140,8 @@ class _CallSteps:
         yield step(f"{slot} is called", rule_name, reads, reads, self.call, due, makes=[call])
         if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
             unheard = f"{rule_name} unheard"
-            yield fault(
-                f"{slot} is unheard",
-                unheard,
-                told,
-                told,
-                self.unheard,
-                due,
-                makes=unanswered_names(call),
-            )
+            makes = unanswered_names(call)
+            yield fault(f"{slot} is unheard", unheard, told, told, self.unheard, due, makes=makes)
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
             title = f"{slot} is late"
@@ -210,9 +203,8 @@ def run_order(  # noqa: PLR0911 - one case for each call
         case Create(topic, bits):
             return rules.create_topic(front, topic, bits, tell)
         case Commit(position, topic):
-            return rules.commit_offset(
-                front, GROUP, topic, Map({first_range(topic): position}), tell
-            )
+            positions = {first_range(topic): position}
+            return rules.commit_offset(front, GROUP, topic, Map(positions), tell)
         case Bind(policy, topic):
             return rules.bind_topic_policy(front, topic, policy, tell)
         case Delete(segment_id):
@@ -270,14 +262,8 @@ def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
         free, seen = {reads: world.may_begin}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(f"{name} begins to read", "read", seen, (reads,), refresh.read, free)
-        yield step(
-            f"{name} refreshes",
-            "install",
-            told,
-            told,
-            refresh.install,
-            makes=with_unanswered("refresh"),
-        )
+        makes = with_unanswered("refresh")
+        yield step(f"{name} refreshes", "install", told, told, refresh.install, makes=makes)
         if world.may(FaultKind.UNREAD):
             yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)
         if world.may(FaultKind.RESTART):

@@ -310,9 +310,8 @@ class _FailoverDuty(_DutySteps):
     def fence_unheard(self, broker: Broker, held: FailingOver, copy: Copy, is_up: bool) -> Outcomes:
         """Fence one broker's copy for the failover, and lose the answer."""
         label = f"{broker} is fenced, and its answer is lost"
-        return [
-            relabel(each, label, each.values[1:]) for each in self.fence(broker, held, copy, is_up)
-        ]
+        outcomes = self.fence(broker, held, copy, is_up)
+        return [relabel(each, label, each.values[1:]) for each in outcomes]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
         """Give up a failover that awaits a stopped broker, or whose segment is not active."""

@@ -376,12 +376,8 @@ def refuse(
     if not refusals:
         return []
     is_current = cached == s
-    values = (
-        refusals - 1,
-        None if is_current else cached,
-        None if owed == s else owed,
-        cp[s].start + store.appended if is_current else offset,
-    )
+    resumed = cp[s].start + store.appended if is_current else offset
+    values = (refusals - 1, None if is_current else cached, None if owed == s else owed, resumed)
     return [Outcome(f"f{f} hears that s{s} is sealed", values)]
 
 

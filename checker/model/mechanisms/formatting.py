@@ -102,9 +102,8 @@ def _describe_copies(name: str, value: Hashable) -> Words:
     match value:
         case View():
             yield from _describe_one_range(name, value)
-            sets = (
-                f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in topic_listing(value)
-            )
+            listing = topic_listing(value)
+            sets = (f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in listing)
             yield f"{name} plane leads to", _join_or(sets, "no broker")
         case Log():
             yield _format_copy_name(name), format_log(value)
@@ -260,10 +259,8 @@ def format_one_range(parts: Parts) -> Parts:
     kinds = (Orphan, Expired, frozenset)
     left = {name: value for name, value in parts.items() if isinstance(value, kinds)}
     usual = {name: value for name, value in parts.items() if name not in left}
-    return {
-        **_state_formatter(_describe_one_range)(usual),
-        **_state_formatter(_describe_one_range)(left),
-    }
+    of_usual = _state_formatter(_describe_one_range)(usual)
+    return {**of_usual, **_state_formatter(_describe_one_range)(left)}
 
 
 of_copies = _state_formatter(_describe_copies)
@@ -332,9 +329,8 @@ def format_view(view: View) -> str:
         + (" (sealed)" if topic.state.value == "sealed" else "")
         for name, topic in sorted(flat.topics.items())
     ]
-    segments = [
-        f"{segment_in_words(each)} {_span_text(one)}" for each, one in sorted(flat.segments.items())
-    ]
+    by_id = sorted(flat.segments.items())
+    segments = [f"{segment_in_words(each)} {_span_text(one)}" for each, one in by_id]
     committed = [
         f"{group} in {topic} at {position}"
         for (group, topic), positions in sorted(flat.committed.items())

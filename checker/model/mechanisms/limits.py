@@ -48,9 +48,8 @@ def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
         yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
     for name in () if world.is_reshaped else world.frontends:
         for seq in range(world.segments):
-            yield Limit(
-                "fences", (name, f"{name}/s{seq}"), resend_predicate(rules, segment_of(seq))
-            )
+            predicate = resend_predicate(rules, segment_of(seq))
+            yield Limit("fences", (name, f"{name}/s{seq}"), predicate)
     if world.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
     for name in sorted(world.restarts):

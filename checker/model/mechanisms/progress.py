@@ -109,13 +109,10 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
             has_no_sealed_head,
             may_refresh_head,
         )
+        goal = f"{name}_can_read_its_range_at_last"
+        sentence = f"A range of {name} is not unreadable for ever, while it recovers. (P6)"
         yield _inevitable_goal(
-            f"{name}_can_read_its_range_at_last",
-            "RFR-32",
-            f"A range of {name} is not unreadable for ever, while it recovers. (P6)",
-            (name, f"{name}.read", "faults"),
-            is_recovered,
-            may_recover,
+            goal, "RFR-32", sentence, (name, f"{name}.read", "faults"), is_recovered, may_recover
         )
     for slot in world.batch_variables:
         name = slot.partition(".")[0]
@@ -136,13 +133,9 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
     """
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
-    yield _inevitable_goal(
-        "a_closed_head_is_recorded_at_last",
-        "ROL-39",
-        "No store stays fenced under a head that is listed as active.",
-        ("control", "logs"),
-        no_head_is_fenced,
-    )
+    goal = "a_closed_head_is_recorded_at_last"
+    sentence = "No store stays fenced under a head that is listed as active."
+    yield _inevitable_goal(goal, "ROL-39", sentence, ("control", "logs"), no_head_is_fenced)
     yield ProgressGoal(
         "a_refused_reshape_can_be_tried_again",
         "RNG-15",
@@ -180,13 +173,11 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
     name, said = "a_range_takes_writes_again", "A range is never closed for good."
     yield replace(writable, name=name, sentence=said, kind="inevitable")
     for name in world.sweepers:
-        yield _inevitable_goal(
-            f"an_unanswered_roll_of_{name}_is_settled_at_last",
-            "RFR-15",
-            f"{name} owes no roll for ever, whatever became of the primary that it names. (P10)",
-            (name,),
-            has_no_pending_roll,
+        goal = f"an_unanswered_roll_of_{name}_is_settled_at_last"
+        sentence = (
+            f"{name} owes no roll for ever, whatever became of the primary that it names. (P10)"
         )
+        yield _inevitable_goal(goal, "RFR-15", sentence, (name,), has_no_pending_roll)
 
 
 def head_replica_states(

@@ -66,15 +66,9 @@ class _ReshapeSteps:
         reads = (name, work)
         yield step(title, "look", reads, (work,), self.send_fence, free, makes=["active_roll"])
         stored = (work, *self.world.places)
-        yield step(
-            f"{name}'s fence arrives",
-            "close",
-            stored,
-            stored,
-            self.deliver_fence,
-            {work: has_sent_fence},
-            makes=FENCE,
-        )
+        label = f"{name}'s fence arrives"
+        guard = {work: has_sent_fence}
+        yield step(label, "close", stored, stored, self.deliver_fence, guard, makes=FENCE)
         record, reshape = partial(self.tell, self.seal), partial(self.tell, self.reshape)
         yield step(
             f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]

@@ -314,7 +314,6 @@ def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str
 @cache
 def _exemptions() -> Sequence[Mapping[str, Sequence[str]]]:
     """Return the rows of `idle.toml` that say which invariants are left out of which scopes."""
-    rows: Sequence[Mapping[str, Sequence[str]]] = shipped_toml(
-        "malachi_model.checker.model.scopes", "idle.toml"
-    )["exempt"]
+    table = shipped_toml("malachi_model.checker.model.scopes", "idle.toml")
+    rows: Sequence[Mapping[str, Sequence[str]]] = table["exempt"]
     return rows

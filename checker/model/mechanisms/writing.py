@@ -90,13 +90,8 @@ def writer_steps(world: World, rules: Rules) -> Iterator[Step]:
         yield step(name, rule_name, PARTS, PARTS, act, makes=JUDGED.get(rule_name, ()))
     if world.future.own:
         parts = ("f1", "control", "logs", "left")
-        yield Step(
-            "f1 reshapes",
-            "reshape here",
-            parts,
-            parts,
-            _LimitedChange("own", writer.reshape_on_reader),
-        )
+        change = _LimitedChange("own", writer.reshape_on_reader)
+        yield Step("f1 reshapes", "reshape here", parts, parts, change)
 
 
 def initial_reader_state(world: World, rules: Rules) -> dict[str, Hashable]:

@@ -137,15 +137,11 @@ class ClientAnswers:
         """
         event, page = state.event, state.event.reply
         assert isinstance(event, Event), "a frontend serves pages"
-        range_id, asked, cursor = (
-            event.args["range"],
-            as_cursor(event.args["cursor"]),
-            as_cursor(page.cursor),
-        )
-        sources, block = (
-            sources_of(event.before, range_id),
-            range_entry(event.before.view, range_id),
-        )
+        range_id = event.args["range"]
+        asked = as_cursor(event.args["cursor"])
+        cursor = as_cursor(page.cursor)
+        sources = sources_of(event.before, range_id)
+        block = range_entry(event.before.view, range_id)
         assert block is not None, "it has sources"
 
         def as_written(source: RangeId, record: Record) -> Written:
@@ -173,19 +169,14 @@ class ClientAnswers:
                 order.add((each.value, last.value))
             consumer.given.add(each.value)
             consumer.last[each.record.key] = each
-        passed = [
-            (sources[it.source], it) for it in state.stream(event.before, range_id, asked, cursor)
-        ]
+        streamed = state.stream(event.before, range_id, asked, cursor)
+        passed = [(sources[it.source], it) for it in streamed]
         expired = frozenset(
             as_written(*it) for it in ((s, p.record) for s, p in passed if self._has_expired(s, p))
         )
-        stream = Stream(
-            range_id,
-            range(block.key_start, block.key_end),
-            tuple(each.record for each in (*earlier.values(), *new)),
-            tuple(_split_skips(page.skips, passed)),
-            "paused",
-        )
+        records = tuple(each.record for each in (*earlier.values(), *new))
+        skips = tuple(_split_skips(page.skips, passed))
+        stream = Stream(range_id, range(block.key_start, block.key_end), records, skips, "paused")
         stored = frozenset((*read.values(), *earlier.values())) | expired
         return Consumed(
             (stream,), frozenset(), stored, expired, frozenset(order), event.args["max"], len(new)

@@ -57,10 +57,8 @@ def on_recovery_ended(observer: Observation, fact: facts.RecoveryEnded) -> None:
     stale = {each for each in fact.mute if MUTE_PRIMARY.applies(observer, observer.name, each)}
     covered = {each for each in told.recoveries[fact.number] if each.range_id not in stale}
     heard = fact.answered | fact.unconfirmed
-    defer_records(
-        observer,
-        [each for each in due_without_end(observer) - covered if each.range_id in heard],
-    )
+    due = [each for each in due_without_end(observer) - covered if each.range_id in heard]
+    defer_records(observer, due)
     observer.expose(
         observer.name,
         due=told.due | covered,

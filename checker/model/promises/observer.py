@@ -60,10 +60,8 @@ def observe(
 
 def editable_copies(history: History) -> tuple[Any, dict[str, Any]]:
     """Return copies of a history and of its exposures that an `Observer` can change in place."""
-    exposures = {
-        name: _namespace(OF_EXPOSURE, VALUES_OF_EXPOSURE(each))
-        for name, each in sorted(history.exposures.items())
-    }
+    by_name = sorted(history.exposures.items())
+    exposures = {name: _namespace(OF_EXPOSURE, VALUES_OF_EXPOSURE(each)) for name, each in by_name}
     return _namespace(OF_HISTORY, VALUES_OF_HISTORY(history)), exposures
 
 

@@ -74,15 +74,13 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     observer.note(acknowledged=history.acknowledged | values, newest=newest)
     heard = {each.range_id for each in stored} - told.ends
     if waiting := {each for each in due_without_end(observer) if each.range_id in heard}:
-        defer_records(
-            observer,
-            [
-                each
-                for each in waiting
-                if all(each.offset > one.offset for one in stored if one.range_id == each.range_id)
-                if fact.closed_at is None or each.offset < fact.closed_at
-            ],
-        )
+        deferred = [
+            each
+            for each in waiting
+            if all(each.offset > one.offset for one in stored if one.range_id == each.range_id)
+            if fact.closed_at is None or each.offset < fact.closed_at
+        ]
+        defer_records(observer, deferred)
     if fact.closed_at is not None:
         observer.expose(observer.name, due=told.due | stored, old_ends=told.old_ends | heard)
     else:
@@ -92,9 +90,8 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
         for each in fact.placements
         for offset in range(each.first, min(each.last, each.first + len(values)) + 1)
     )
-    observer.answers.append(
-        Receipt(reported, frozenset((each.range_id, each.offset) for each in stored))
-    )
+    receipt = Receipt(reported, frozenset((each.range_id, each.offset) for each in stored))
+    observer.answers.append(receipt)
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:

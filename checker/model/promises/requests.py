@@ -44,9 +44,8 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
 
 def on_responded(observer: Observation, fact: facts.Responded) -> None:
     """Tell the invariants a request's response, and whether the request was allowed to fail."""
-    observer.answers.append(
-        Response(fact.error, fact.is_overlapped or may_fail(observer), observer.is_wrong)
-    )
+    response = Response(fact.error, fact.is_overlapped or may_fail(observer), observer.is_wrong)
+    observer.answers.append(response)
 
 
 def on_set(observer: Observation, fact: facts.Set) -> None:
@@ -56,9 +55,8 @@ def on_set(observer: Observation, fact: facts.Set) -> None:
         observer.note(settings=observer.history.settings.set(key, (*earlier, value)))
         if fact.is_confirmed:
             observer.note(confirmed=observer.history.confirmed.set(key, len(earlier)))
-            observer.expose(
-                observer.name, versions=observer.exposure.versions.set(key, len(earlier))
-            )
+            versions = observer.exposure.versions.set(key, len(earlier))
+            observer.expose(observer.name, versions=versions)
 
 
 def on_shown(observer: Observation, fact: facts.Shown) -> None:
@@ -126,12 +124,10 @@ def placement_rules(observer: Observation, spread_by: str | None) -> Wish:
 
 def topic_placement(observer: Observation, topic: TopicName) -> Wish:
     """Return the rules by which this step's frontend must place the replicas of a topic."""
-    policy = observer.configuration.policies.get(
-        PolicyName(str(known_policies(observer, topic)[0]))
-    )
-    return placement_rules(
-        observer, observer.configuration.options.spread_by if policy is None else policy.spread_by
-    )
+    policy_name = PolicyName(str(known_policies(observer, topic)[0]))
+    policy = observer.configuration.policies.get(policy_name)
+    spread_by = observer.configuration.options.spread_by if policy is None else policy.spread_by
+    return placement_rules(observer, spread_by)
 
 
 def known_policies(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]:
@@ -148,9 +144,8 @@ def on_opened(observer: Observation, fact: facts.Opened) -> None:
     topic = fact.segment_id.range_id.topic
     observer.note(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
     if fact.replica_set is not None and len(known_policies(observer, topic)) == 1:
-        observer.answers.append(
-            Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))
-        )
+        spread = Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))
+        observer.answers.append(spread)
 
 
 def on_healed(observer: Observation, fact: facts.Healed) -> None:

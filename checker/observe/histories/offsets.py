@@ -207,9 +207,8 @@ class PartitionJudge:
         self._strangers: list[PartitionRecord] = []
         self._disputed: set[PartitionRecord] = set()
         self._match_sends()
-        self._ordered = sorted(
-            (each for each in self._records if each.offset is not None), key=offset_of
-        )
+        placed = (each for each in self._records if each.offset is not None)
+        self._ordered = sorted(placed, key=offset_of)
 
     def _deliveries(self) -> Iterator[tuple[ReadRun, PolledPage, Cell]]:
         """Yield each delivered record with its read and its page."""

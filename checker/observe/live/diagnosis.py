@@ -147,9 +147,8 @@ class Diagnosis:
         for each in same:
             during = (one.name for one in self._faults if one.overlaps(each.since, each.until))
             counts.update(dict.fromkeys(during, 1))
-        most = (
-            f"{name} for {n:,} of the {len(same):,}" for name, n in counts.most_common(SUSPECTS)
-        )
+        commonest = counts.most_common(SUSPECTS)
+        most = (f"{name} for {n:,} of the {len(same):,}" for name, n in commonest)
         return f"faults at the time: {', '.join(most) or 'none'}"
 
 

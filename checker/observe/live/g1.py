@@ -56,9 +56,8 @@ class G1(clients.TopicClient):
             fields = {"cursor": cursor, "group": group, "member": None, "max": most, "wait_ms": 0}
             page = await node.ask(ApiKey.FETCH, topic=self.topic, **fields)
             cursor = page["cursor"] or cursor
-            answer.update(
-                records=history_records(page["records"]), cursor=cursor and text_of(cursor)
-            )
+            records = history_records(page["records"])
+            answer.update(records=records, cursor=cursor and text_of(cursor))
         return answer["records"], cursor
 
     def reader(self, name: str) -> clients.TopicReader:

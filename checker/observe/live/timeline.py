@@ -144,17 +144,15 @@ class Timeline:
         who = f"{asked['client']} through {asked['node']}"
         copies = Counter(map(id, self._tracked_records_in(answer)))
         named = self._by_line.get(number, [])
-        for life in {
-            id(each): each for each in (*self._tracked_records_in(answer), *named)
-        }.values():
+        lives = {id(each): each for each in (*self._tracked_records_in(answer), *named)}
+        for life in lives.values():
             is_named = any(each is life for each in named)
             life.deliveries += bool(copies[id(life)]) and not is_named
             if is_named or life.deliveries <= DELIVERIES:
                 is_seen = any(each.spot.line == number for each in life.anomaly.sightings.values())
                 said = f"{who} {_answer_in_words(answer, copies[id(life)])}"
-                life.moments.append(
-                    RecordEvent(number, seconds, said, "anomaly" if is_seen else "")
-                )
+                moment = RecordEvent(number, seconds, said, "anomaly" if is_seen else "")
+                life.moments.append(moment)
 
     def _note_fault(self, number: int, line: Fields) -> None:
         """Record the start or the end of a fault."""

@@ -116,12 +116,11 @@ class Workload:
             self.gaps.append(f"the cluster has forgotten the topic: it answers {NO_TOPIC}")
         # One reader may have been given a late record that the others are still to get.
         late = {value for each in readers for value in self._doubtful & each.got}
-        await asyncio.gather(
-            *(
-                self._read_to_end(each, markers, late, is_at_end=is_at_end)
-                for each, is_at_end in zip(readers, ends, strict=True)
-            )
+        reads = (
+            self._read_to_end(each, markers, late, is_at_end=is_at_end)
+            for each, is_at_end in zip(readers, ends, strict=True)
         )
+        await asyncio.gather(*reads)
 
     async def _wait_for_logins(self) -> None:
         """Wait until each node accepts logins again.

@@ -156,9 +156,8 @@ class Tracer:
                     said = f"group {group!r} is at {parse_cursor(POSITION.encode(at), '')} in "
                     for trail in self._of_groups if at != old else ():
                         if trail.anomaly.text.startswith(said):
-                            note_position_cause(
-                                trail, event, is_back=bool(old and rank_of(at) < rank_of(old))
-                            )
+                            is_back = bool(old and rank_of(at) < rank_of(old))
+                            note_position_cause(trail, event, is_back=is_back)
 
     def with_causes(self) -> Iterator[TracedAnomaly]:
         """Yield the first `FOLLOWED` anomalies with their causes, once the log is judged."""

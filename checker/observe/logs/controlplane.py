@@ -92,9 +92,8 @@ class CommandLog:
             return {}
         self.index, self._metadata, self._is_whole = index, shown, True
         self._has_all_entries = not index
-        self._tops = Map(
-            {each: newest_segments(one.segments) for each, one in stamp.ranges.items()}
-        )
+        tops = {each: newest_segments(one.segments) for each, one in stamp.ranges.items()}
+        self._tops = Map(tops)
         self._keep_version(event.place, None)
         return shown.segments
 
@@ -169,11 +168,8 @@ class CommandLog:
         if is_due:
             return
         about = frozenset(log_format.ids_named_by(event.fields))
-        earlier = [
-            each.place
-            for each in self.versions.values()
-            if changed_same_target(each.entry, command)
-        ]
+        versions = self.versions.values()
+        earlier = [each.place for each in versions if changed_same_target(each.entry, command)]
         path = f"the reply to {in_brief(event.fields['command'])}"
         text = str(Mismatch(path, write_reply(due), write_reply(reply)))
         clause = COMMANDS.get(command.tag)

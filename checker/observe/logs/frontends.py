@@ -120,11 +120,8 @@ class FrontendLog:
 
     def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
         """Judge a call with logged states before and after, and the change since the last."""
-        call = (
-            event.prepared
-            if type(event.prepared) is StampedCall
-            else parse_stamped_call(event, seen)
-        )
+        prepared = event.prepared
+        call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, seen)
         op, before = seen.op, call.before
         if seen.repairs:
             call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
@@ -216,9 +213,8 @@ class FrontendLog:
 
             def passes(fewer: Repairs) -> bool:
                 """Return whether the call is allowed for a frontend with only these repairs."""
-                return isinstance(
-                    logged_calls.judge_call(fronts, replace(seen, repairs=fewer), check), list
-                )
+                judged = logged_calls.judge_call(fronts, replace(seen, repairs=fewer), check)
+                return isinstance(judged, list)
 
             repair = missing_repair(seen.repairs, seen.op, passes)
             return lack or outcome._replace(clause=(repair or outcome).clause)

@@ -234,9 +234,8 @@ class LogFile:
         raw = COLOUR.sub(b"", raw)
         try:
             is_otlp = self._mapping is not None and self._mapping.is_otlp
-            found = object_in(
-                otlp.replace_surrogates(raw) if is_otlp else raw, is_native=not self._mapping
-            )
+            text = otlp.replace_surrogates(raw) if is_otlp else raw
+            found = object_in(text, is_native=not self._mapping)
         except orjson.JSONDecodeError as error:
             if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
                 return [{}]

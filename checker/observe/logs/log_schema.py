@@ -111,13 +111,10 @@ def events_schema() -> Schema:
     )
     own = {"stamp": stamp_schema(), "call": call, "record": RECORD}
     nouns = {name: NOUNS[name] for name in sorted(NOUNS.keys() - {"state", "store", "metadata"})}
+    footer = open_record({"footer": open_record({}, events=COUNT)})
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": f"A line of {FORMAT}: the header, an event, or the footer",
-        "oneOf": [
-            HEADER,
-            open_record({"footer": open_record({}, events=COUNT)}),
-            {**event, "allOf": cases},
-        ],
+        "oneOf": [HEADER, footer, {**event, "allOf": cases}],
         "$defs": nouns | own,
     }

@@ -234,12 +234,9 @@ def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behav
     asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(injected_answers(seen)), EPOCH)
     repairs = seen.repairs
     if seen.op not in READS.calls:
+        state = PossibleState(front)
         yield from ways.allowed_behaviours(
-            asked,
-            PossibleState(front),
-            world,
-            lambda one, *rest: ways.run_on_reference(*one, *rest),
-            repairs,
+            asked, state, world, lambda one, *rest: ways.run_on_reference(*one, *rest), repairs
         )
         yield from ways.behaviours_in_other_orders(asked, front, world, repairs)
         if seen.op == ways.UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:

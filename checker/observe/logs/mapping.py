@@ -127,9 +127,8 @@ class Rule:
             matched = self.pattern.search(raw)
             if matched is None:
                 return None
-            line = line | {
-                name: one for name, one in matched.groupdict().items() if one is not None
-            }
+            groups = {name: one for name, one in matched.groupdict().items() if one is not None}
+            line = line | groups
         made: Line = self.template(line)
         whole = fields(made.pop("from", {}), "from")
         return made | {key: one for key, one in whole.items() if one is not None or key not in made}

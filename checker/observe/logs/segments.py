@@ -244,9 +244,8 @@ class Segments:
         facts, place = self.facts_of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
-            widen_span(
-                facts.appended, OffsetSpan(copy.end - event.fields["count"], copy.end, place)
-            )
+            span = OffsetSpan(copy.end - event.fields["count"], copy.end, place)
+            widen_span(facts.appended, span)
             is_highest = facts.stored is None or facts.stored[0] < copy.end
             facts.stored = (copy.end, place) if is_highest else facts.stored
             facts.is_rising &= is_highest and len(facts.appended) == 1
@@ -381,9 +380,8 @@ class Segments:
         For the sealed length of a registered segment, that store must be one of its replicas.
         """
         is_any = claim.sort != "length" or not facts.registered
-        return any(
-            is_any or each.node in facts.replicas for each in self._timely_answers(claim, facts)
-        )
+        answers = self._timely_answers(claim, facts)
+        return any(is_any or each.node in facts.replicas for each in answers)
 
     def settle(self, *, is_last: bool = False) -> None:
         """Decide the queued claims: store answers that frontends or the control plane reported.
@@ -569,9 +567,8 @@ class Segments:
     def _judge_pages(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Report a page that omits a stored record of a segment, or else the first sign of loss."""
         report, name = self._report, key_text(segment_id)
-        signs = [
-            (at, f"in segment {name}, {why}") for at, why in signs_of_loss(facts, report.margin)
-        ]
+        losses = signs_of_loss(facts, report.margin)
+        signs = [(at, f"in segment {name}, {why}") for at, why in losses]
         # If the registration is not logged, the deletion may not be; `durability` then says so.
         found = sorted(facts.omitted.items(), reverse=True) if facts.registered else []
         for is_due, omitted in found:

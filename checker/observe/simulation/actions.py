@@ -278,10 +278,8 @@ class Actions:
 
         This is done only if its copy has records beyond the segment's sealed end.
         """
-        segment, log = (
-            self.listed.segments.get(segment_id),
-            self.cluster.copies(segment_id).get(broker),
-        )
+        segment = self.listed.segments.get(segment_id)
+        log = self.cluster.copies(segment_id).get(broker)
         if segment is None or log is None or broker not in segment.replica_set:
             return
         if (edge := edge_of(segment)) is not None and log.start < edge < log.end:

@@ -144,13 +144,9 @@ class Clients:
                 break
             passed, cursor = [each.offsets for each in page.skips], page.cursor
             skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
-            self._add_response(
-                number,
-                "ok",
-                records=records_json(page.records),
-                cursor=cursor_json(cursor),
-                skipped=skipped,
-            )
+            read = records_json(page.records)
+            position = cursor_json(cursor)
+            self._add_response(number, "ok", records=read, cursor=position, skipped=skipped)
         records = [each for page in got.pages for each in page.records]
         skips = sum(len(page.skips) for page in got.pages)
         request = (
@@ -176,11 +172,8 @@ class Clients:
                 )
                 self._add_response(number, "ok" if fact.is_confirmed else "lost")
                 continue
-            self._add_response(
-                self._add_request(group, "committed", topic, **about),
-                "ok",
-                cursor=cursor_json(value),
-            )
+            request = self._add_request(group, "committed", topic, **about)
+            self._add_response(request, "ok", cursor=cursor_json(value))
             rank = value if isinstance(value, tuple) else ()
             self._log_outcome(
                 f"the position of {group} in {stream}", f"is {cursor_json(value)}", 0, *rank

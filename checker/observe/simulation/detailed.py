@@ -42,10 +42,8 @@ class DetailedSimulation(Simulation):
         self.happenings: list[Happening] = []
         self.world = self.run.begun
         """The state of the control plane, with the commands that led to it."""
-        self.nodes = {
-            name: SimulatedFrontend(name, one)
-            for name, one in zip(self.setup.frontends, members, strict=True)
-        }
+        named = zip(self.setup.frontends, members, strict=True)
+        self.nodes = {name: SimulatedFrontend(name, one) for name, one in named}
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
         """The number of log entries of each vnode (shard of the control plane)."""
         self._reads: dict[int, tuple[View, PlaneSnapshot]] = {}

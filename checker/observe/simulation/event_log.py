@@ -131,10 +131,8 @@ def fields_of(step: Step) -> Line:
     if isinstance(step, CallRecord):
         return fields_of_call(step)
     if isinstance(step, PlaneEntry):
-        entry = {
-            "command": codec_for(Command).encode(step.command),
-            "reply": write_reply(step.reply),
-        }
+        command = codec_for(Command).encode(step.command)
+        entry = {"command": command, "reply": write_reply(step.reply)}
         return {"vnode": step.vnode, "index": step.number, **entry}
     assert isinstance(step, run_types.StoreStep), "no other step is an event"
     found: Line = {"segment": SEGMENT.encode(step.segment_id)}
@@ -179,11 +177,8 @@ def stamp_fields(step: CallRecord, event: Line) -> Line:
     """
     if step.before is None or step.after is None:
         return {}
-    brought = [
-        (term, replace(step.before, view=one.view))
-        for one, term in zip(step.effects, event.get("effects", ()), strict=False)
-        if one.view
-    ]
+    effects = zip(step.effects, event.get("effects", ()), strict=False)
+    brought = [(term, replace(step.before, view=one.view)) for one, term in effects if one.view]
     selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
     for term, front in brought:
         term["view"] = stamps.encode_stamp(stamps.stamp_of(front, selection))

@@ -71,11 +71,8 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
         finding = bench.play(scenario, scenario.steps, max(bench.welcome().level, "L2")).finding
         return finding is not None and finding.op == found.op
 
-    return (
-        replace(case, steps=StepShrinker(fails, 500).shrink(case.steps))
-        if fails(case.steps)
-        else None
-    )
+    does_fail = fails(case.steps)
+    return replace(case, steps=StepShrinker(fails, 500).shrink(case.steps)) if does_fail else None
 
 
 def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:

@@ -153,10 +153,8 @@ def schedule_of(seed: str, shape: Shape) -> Schedule:
         # The last two digits say what percentage of the actions stays. Others follow them.
         dice = Dice(number << 64 | first)
         kept = actions[: len(actions) * (number % 100) // 100]
-        actions = [
-            *kept,
-            *draw_actions(dice, shape, shape.actions - len(kept), kept[-1].at if kept else 0),
-        ]
+        drawn = draw_actions(dice, shape, shape.actions - len(kept), kept[-1].at if kept else 0)
+        actions = [*kept, *drawn]
     return Schedule(seed, shape, settings, tuple(actions))
 
 

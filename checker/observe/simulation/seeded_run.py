@@ -70,10 +70,8 @@ def create_topics(cluster: Simulation) -> None:
         cluster.apply(CreateTopic(topic, BITS))
         if setup.first_offset:
             first = SegmentId(RangeId(topic, Number(0)), Number(0))
-            replicas, start = (
-                BROKERS[: setup.options.replication_factor],
-                Offset(setup.first_offset),
-            )
+            replicas = BROKERS[: setup.options.replication_factor]
+            start = Offset(setup.first_offset)
             cluster.apply(RegisterSegment(first.range_id, first, replicas, start))
 
 

@@ -241,10 +241,8 @@ def _counterexample_json(
         group, _, word = name.partition(".")
         groups[group if word else "values"].append(f"{word or name} = {value:,}")
     seqs = sorted({value_of(smt_term(each)) for each in scene.named.values()})
-    before = [
-        *(f"segment {seq:,}: {_describe_segment(seq, value_of)}" for seq in seqs),
-        *(f"{group}: {', '.join(said)}" for group, said in groups.items()),
-    ]
+    segments = (f"segment {seq:,}: {_describe_segment(seq, value_of)}" for seq in seqs)
+    before = [*segments, *(f"{group}: {', '.join(said)}" for group, said in groups.items())]
     return {
         "label": label,
         "before": before,

@@ -62,11 +62,9 @@ def _test_file(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
 
 def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
-    said = [
-        f"A user sees: {SEEN_AS[status.finding]}.",
-        f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`.",
-        *(f"Repair {repair_in_words(each)}" for each in status.repairs),
-    ]
+    note = f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`."
+    repairs = (f"Repair {repair_in_words(each)}" for each in status.repairs)
+    said = [f"A user sees: {SEEN_AS[status.finding]}.", note, *repairs]
     if status.switch:
         fix = "That fix" if status.switch in status.repairs else "Another fix"
         said.append(

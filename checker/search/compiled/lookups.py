@@ -438,11 +438,8 @@ class GroupedCache(ResultCache):
         members = [steps for _, steps in groups]
         self._members = Block(2 * len(groups) + sum(map(len, members)))
         firsts = accumulate(map(len, members), initial=2 * len(groups))
-        spans = [
-            each
-            for first, steps in zip(firsts, members, strict=False)
-            for each in (first, len(steps))
-        ]
+        paired = zip(firsts, members, strict=False)
+        spans = [each for first, steps in paired for each in (first, len(steps))]
         self._members.put(0, [*spans, *(step for steps in members for step in steps)])
         self._most = Block(len(groups))
         super().__init__(steps.machine, steps.layout, [parts for parts, _ in groups], steps.answers)

@@ -258,10 +258,8 @@ class JointInvariant(Joint):
 
     def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Yield a divergence if the invariant holds in only one version."""
-        asks = [
-            partial(law.holds, *(state[name] for name in law.reads))
-            for law, state in zip(self.laws, states, strict=True)
-        ]
+        pairs = zip(self.laws, states, strict=True)
+        asks = [partial(law.holds, *(state[name] for name in law.reads)) for law, state in pairs]
         return compare_verdicts(Divergence("law", None, self.name, (None, None)), asks)
 
 

@@ -217,10 +217,8 @@ class LoggedState:
         """Return the box that shows the copies of a segment."""
         listed = self._listed.get(segment_id)
         segment = listed if isinstance(listed, Segment) else None
-        rows = [
-            Box("copy", node, boxes=copy_boxes(copy, segment))
-            for node, copy in sorted(self._copies[segment_id].items())
-        ]
+        copies = sorted(self._copies[segment_id].items())
+        rows = [Box("copy", node, boxes=copy_boxes(copy, segment)) for node, copy in copies]
         return Box("segment", f"segment {key_text(segment_id)}", boxes=rows)
 
 

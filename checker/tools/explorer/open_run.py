@@ -193,11 +193,9 @@ class Walk:
             return self._next_violation()
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
-        report = search(
-            replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=()),
-            max_seconds=min(seconds, MOST_SECONDS),
-            options=Options(engine="plain" if sys.platform == "emscripten" else "auto"),
-        )
+        from_here = replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=())
+        options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
+        report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
         if report.trace is not None:
             moves, law = report.trace.moves, report.trace.law
             return ViolationSearch(

@@ -87,11 +87,8 @@ def pictures(*clusters: DrawnCluster, has_ranges: bool = False) -> list[list[Box
     ranges |= {each.range_id for cluster in clusters for each in cluster.copies}
     sets = {(each, one.replica_set) for some in listed for each, one in some.segments.items()}
     has_topics = len({each.topic for each in ranges}) > 1 or any(len(v.vnodes) > 1 for v in views)
-    detail = Detail(
-        has_topics,
-        has_topics or has_ranges or len(ranges) > 1,
-        has_topics or len(sets) > len(dict(sets)) or any(each.brokers for each in clusters),
-    )
+    has_sets = has_topics or len(sets) > len(dict(sets)) or any(each.brokers for each in clusters)
+    detail = Detail(has_topics, has_topics or has_ranges or len(ranges) > 1, has_sets)
     return [list(ClusterDrawing(each, detail).boxes()) for each in clusters]
 
 

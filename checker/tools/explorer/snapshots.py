@@ -104,11 +104,9 @@ def message_of(
     """Return the `MessageInFlight` that shows a batch or a fence, or its reply if there is one."""
     match answer:
         case None:
-            says = (
-                f"expects {format_span(body.first, body.last)}"
-                if isinstance(body, vocabulary.Dispatch)
-                else ""
-            )
+            says = ""
+            if isinstance(body, vocabulary.Dispatch):
+                says = f"expects {format_span(body.first, body.last)}"
         case Appended(last) if isinstance(body, vocabulary.Dispatch):
             says = f"stored at {format_span(last - body.count + 1, last)}"
         case Sealed(end):

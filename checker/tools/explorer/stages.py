@@ -143,10 +143,8 @@ class ModelStepper:
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
-            broken = (
-                *self._judge.step_violations(step, visit.parts, after),
-                *self._judge.state_violations(after),
-            )
+            of_step = self._judge.step_violations(step, visit.parts, after)
+            broken = (*of_step, *self._judge.state_violations(after))
             visit.following[token] = Visit(after, token, step.name, label, broken)
         return visit.following.get(token)
 

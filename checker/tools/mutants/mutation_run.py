@@ -351,10 +351,8 @@ class MutationRun:
         if failed:
             raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
         names = {scope.name for scope in scopes_for_mutants()}
-        return (
-            catchers_by_probe([each for each in probed if each["name"] not in names]),
-            catchers_by_probe([each for each in probed if each["name"] in names]),
-        )
+        of_others = catchers_by_probe([each for each in probed if each["name"] not in names])
+        return of_others, catchers_by_probe([each for each in probed if each["name"] in names])
 
     def _untried_until_deadline(self) -> Iterator[Mutant]:
         for mutant in self.untried():

@@ -102,10 +102,8 @@ def findings_page() -> nodes.section:
     known = {each.name: each for each in FINDINGS}
     page = section("Holes and findings", paragraph(summary()))
     for number, hole in enumerate(HOLES, 1):
-        variants = {
-            name: [f"{name}: {text} ({known[name].steps} steps)"]
-            for name, text in hole_overview.finding_lines(hole).items()
-        }
+        lines = hole_overview.finding_lines(hole).items()
+        variants = {name: [f"{name}: {text} ({known[name].steps} steps)"] for name, text in lines}
         said = definition_list((label, [text]) for label, text in facts_of_hole(hole).items())
         page += section(f"{number}. {hole.title}", said, bullets(variants), anchor=hole.name)
     broken = {
@@ -136,21 +134,16 @@ def explorer_page() -> nodes.section:
         nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
         for name, each in lessons().items()
     )
-    to_open = paragraph(
-        link("Open the explorer", EXPLORER),
-        " to walk through any scope, defect or finding, or to load a case or an event log.",
-    )
+    purpose = " to walk through any scope, defect or finding, or to load a case or an event log."
+    to_open = paragraph(link("Open the explorer", EXPLORER), purpose)
     own = section("Explore by yourself", to_open)
-    return section(
-        "Lessons and explorer",
-        paragraph("The explorer runs the model in your browser. You choose each next step."),
-        section(
-            "Lessons",
-            paragraph("Each lesson asks a question, which you answer in a small cluster."),
-            nodes.enumerated_list("", *listed, enumtype="arabic"),
-        ),
-        own,
+    intro = paragraph("The explorer runs the model in your browser. You choose each next step.")
+    of_lessons = section(
+        "Lessons",
+        paragraph("Each lesson asks a question, which you answer in a small cluster."),
+        nodes.enumerated_list("", *listed, enumtype="arabic"),
     )
+    return section("Lessons and explorer", intro, of_lessons, own)
 
 
 def graph_picture(drawing: GraphDrawing) -> nodes.paragraph:
@@ -160,11 +153,9 @@ def graph_picture(drawing: GraphDrawing) -> nodes.paragraph:
 
 def pictures_page(drawings: Iterable[GraphDrawing]) -> nodes.section:
     """Return the page of all generated graphs."""
-    return section(
-        "Pictures",
-        paragraph("These are drawn from the code and from runs of the model."),
-        *(section(each.title, graph_picture(each), anchor=each.name) for each in drawings),
-    )
+    intro = paragraph("These are drawn from the code and from runs of the model.")
+    sections = (section(each.title, graph_picture(each), anchor=each.name) for each in drawings)
+    return section("Pictures", intro, *sections)
 
 
 def traceability_page(rows: Sequence[ClauseRow], *, has_tests: bool) -> nodes.section:

@@ -95,9 +95,8 @@ class G3Session(DemoSession):
             | {"status": 0 if self.cluster.is_up(BROKERS[front]) else DEAD}
             for front, address in self.shared.addresses.items()
         ]
-        return with_version(
-            ApiKey.CLUSTER_STATE, {"streams_on": 1, "brokers": brokers, "vnodes": [0]}
-        )
+        state = {"streams_on": 1, "brokers": brokers, "vnodes": [0]}
+        return with_version(ApiKey.CLUSTER_STATE, state)
 
     async def _topic_routes(self, asked: Fields) -> Fields:
         """Answer a request for a topic's routing table."""
@@ -224,10 +223,8 @@ class G3Session(DemoSession):
         block = self._listed_range(stream.range_id)
         if stream.sequence - stream.answered - len(stream.ended) >= stream.window["appends"]:
             yield "window_exceeded"
-        if (
-            sum(1 + len(frames.RECORD.write(each["record"])) for each in batch)
-            > stream.window["bytes"]
-        ):
+        size = sum(1 + len(frames.RECORD.write(each["record"])) for each in batch)
+        if size > stream.window["bytes"]:
             yield "window_exceeded"
         for each in batch:
             if each["flags"]:

@@ -61,9 +61,8 @@ def demo_rules(wrong: str | None) -> Rules:
         return add_repairs(RAFT)
     defect = defect_named(wrong)
     if defect is None:
-        raise unknown_name(
-            "defect", wrong, [each.name for each in DEFECTS], "malachi-model defects"
-        )
+        names = [each.name for each in DEFECTS]
+        raise unknown_name("defect", wrong, names, "malachi-model defects")
     return with_changes(add_repairs(RAFT), defect.changes)
 
 
