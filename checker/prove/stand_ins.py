@@ -33,7 +33,7 @@ from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import Listing, Seen
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Count, Millis, RangeId, Record, Roll
+from malachi_model.spec.vocabulary import Count, Millis, RangeId, Record, Roll, State
 
 _CACHE_IGNORES = ("_LISTINGS", "builtins", "id", "sys")  # a memo, `len`, and the loaded modules
 
@@ -234,6 +234,12 @@ class LazySeen:
     def but(self, **changes: object) -> "LazySeen":
         """Return a copy with some fields replaced, without evaluating any lazy field."""
         return LazySeen(self.front, {**self.changes, **changes})
+
+    @property
+    def is_retired(self) -> bool:
+        """Whether the view calls the range sealed. Like `Seen`, no comparison reads this."""
+        block = metadata_of(self.front.view, TOPIC).ranges.get(RANGE)
+        return block is not None and block.state is State.SEALED
 
     def __getattr__(self, name: str) -> object:
         if name in self.changes:

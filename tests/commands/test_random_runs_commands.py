@@ -51,7 +51,8 @@ def reported(capsys, *arguments):
 
 
 @pytest.mark.slow
-def test_a_check_tells_what_was_sampled_apart_from_what_was_searched(small_check, capsys):
+@pytest.mark.usefixtures("small_check")
+def test_a_check_tells_what_was_sampled_apart_from_what_was_searched(capsys):
     assert run(["check", "--workers", "1"]) == Exit.OK
     said = capsys.readouterr().out
 
@@ -60,7 +61,8 @@ def test_a_check_tells_what_was_sampled_apart_from_what_was_searched(small_check
 
 
 @pytest.mark.slow
-def test_the_shards_of_a_check_share_its_runs(small_check, monkeypatch, capsys):
+@pytest.mark.usefixtures("small_check")
+def test_the_shards_of_a_check_share_its_runs(monkeypatch, capsys):
     scopes = [*check_run.SCOPES, replace(scope_named("overlap"), level=Level.QUICK)]
     monkeypatch.setattr(check_run, "SCOPES", scopes)
     monkeypatch.setitem(check_run.RUNS, Level.QUICK, 7)
@@ -71,9 +73,8 @@ def test_the_shards_of_a_check_share_its_runs(small_check, monkeypatch, capsys):
 
 
 @pytest.mark.slow
-def test_a_failing_run_fails_the_check_and_is_shrunk_saved_and_repeatable(
-    small_check, lossy, tmp_path, capsys
-):
+@pytest.mark.usefixtures("small_check", "lossy")
+def test_a_failing_run_fails_the_check_and_is_shrunk_saved_and_repeatable(tmp_path, capsys):
     junit = tmp_path / "junit.xml"
 
     code, report = reported(capsys, "check", "--out", str(tmp_path), "--junit", str(junit))
@@ -93,7 +94,8 @@ def test_a_failing_run_fails_the_check_and_is_shrunk_saved_and_repeatable(
 
 
 @pytest.mark.slow
-def test_the_printed_command_shows_the_failure_again(lossy, capsys):
+@pytest.mark.usefixtures("lossy")
+def test_the_printed_command_shows_the_failure_again(capsys):
     assert run(["simulate", "--repaired", "--walks", "20"]) == Exit.BROKEN
     (line,) = (it for it in capsys.readouterr().out.splitlines() if it.startswith("See it again"))
 

@@ -167,6 +167,11 @@ def of_refreshing() -> Iterator[Case]:
         new=(SEEN, busy),
     )
     yield Case(law, (replace(busy, counter=Offset(5)), done), "")
+    retired = replace(SEEN, listing=(), is_retired=True)
+    yield Case(law, (busy, retired), "")
+    yield Case(law, (replace(busy, counter=Offset(5)), replace(done, is_retired=True)), "")
+    yield Case(law, (busy, replace(retired, head=HEAD)), "the head of a retired range")
+    yield Case(law, (busy, replace(retired, counter=Offset(4))), "the counter of a retired range")
     yield Case(law, (replace(busy, listing=()), replace(busy, listing=())), "")
     yield Case(law, (SEEN, SEEN), "")
     law = refreshing.a_known_end_survives_a_mute_primary

@@ -84,6 +84,7 @@ def of_ends() -> Iterator[Case]:
             (owing, owing),
             (replace(owing, head=None), kept),
             (replace(owing, head=LATER), kept),
+            (owing, replace(kept, is_retired=True)),
         ],
         broken=[(owing, kept)],
     )
@@ -170,9 +171,10 @@ def of_catalogs() -> Iterator[Case]:
         holds=[
             (held, read, bare),
             (held, unread, held),
+            (Known(Map(), Map(), ()), unread, bare),
             (replace(held, journal=(seal,)), read, held),
         ],
-        broken=[(held, read, held), (held, unread, bare)],
+        broken=[(held, read, held), (held, unread, bare), (Known(Map(), Map(), ()), read, held)],
     )
     yield from tell(
         refreshing.a_refresh_holds_what_it_read_but_for_later_commands,

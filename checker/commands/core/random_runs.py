@@ -101,7 +101,9 @@ class Sampled:
         if (seed := self.tally.failing) is None:
             return None
         name = name_of_run(self.protocol.shrunk(seed), self.protocol.repairs)
-        return scope_with(name, f"the random run of seed {seed}, shrunk")
+        scope = scope_with(name, f"the random run of seed {seed}, shrunk")
+        assert scope is not None, "the name of a run can be read"
+        return scope
 
     def lines(self) -> Iterator[str]:
         """Yield what was sampled, and what came of it."""

@@ -32,6 +32,7 @@ from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.truth import Asking
 from malachi_model.spec.vocabulary import Broker, ByteSize, Dispatch, Offset, SegmentId
 
+_CACHE_IGNORES = ("id",)  # it only tells apart the objects of one run
 ABORTED = object()
 """The value that an event has as its reply if the call did not return."""
 

@@ -16,18 +16,20 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.cluster.auditing import audit_lines
 from malachi_model.checker.model.cluster.cluster import Cluster, arrival
 from malachi_model.checker.model.cluster.open_search import (
+    AUDIT,
     MESSAGE,
-    START,
     Audit,
     Budget,
     OpenSpace,
     Tasks,
 )
 from malachi_model.checker.model.cluster.scripts import GOES_ON, STEP, parse_task
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Move, Option, State
 from malachi_model.checker.model.cluster.state import Task
-from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent
+from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent, Stepper
+from malachi_model.checker.search.model import Guard
 
 
 class RunStep(NamedTuple):
@@ -81,8 +83,12 @@ def nothing_arrives(cluster: Cluster) -> None:
 class OrderedSpace(OpenSpace):
     """The states of a script with `steps`. Each has one successor."""
 
-    _breaking: State | None = None
-    _also_broken: frozenset[str] = frozenset()
+    def __init__(self, script: Script, stepper: Stepper) -> None:
+        super().__init__(script, 0, stepper)
+        audit, _, may_audit = self.steps[AUDIT]
+        going_on = Guard(may_audit.reads, _may_go_on)
+        self.steps = ((audit, "run", may_audit), ("the run goes on", "run", going_on))
+        self._breaking, self._also_broken = self.first, frozenset[str]()
 
     def add_violations(self, transitions: int, names: frozenset[str]) -> None:
         """Let the transition after so many others also break these invariants."""
@@ -103,12 +109,12 @@ class OrderedSpace(OpenSpace):
     def options_of(self, parts: Parts) -> Sequence[Option]:
         """Return the next step of the script; after the last, the oldest message."""
         messages, budget = parts
-        if budget is None or not (budget.start or messages):
+        if not _may_go_on(messages, budget):
             return ()
         step = step_of((budget.start or messages)[0].words)
         task, others = step.take(messages)
         left = partial(_remaining, step, others, budget._replace(start=budget.start[1:]))
-        return [Option(START if budget.start else MESSAGE, self.stepper.work(task), left)]
+        return [Option(MESSAGE, self.stepper.work(task), left)]
 
     def _audit_for_state(self, node: Node) -> Audit:
         seen: Sequence[Any] = self.stepper.parts_of(node)[-4:]
@@ -116,6 +122,10 @@ class OrderedSpace(OpenSpace):
         setup, wipes = self.stepper.setup, callers.wipes
         now = Situation(setup, control, disks, around, Used(()), is_wide=True, wipes=wipes)
         return self._audit_from_lines(tuple(audit_lines(now)))
+
+
+def _may_go_on(messages: Tasks, budget: Budget | None) -> bool:
+    return budget is not None and bool(budget.start or messages)
 
 
 def _remaining(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:

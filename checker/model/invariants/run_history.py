@@ -43,6 +43,7 @@ from malachi_model.spec.vocabulary import (
     TopicPolicy,
 )
 
+_CACHE_IGNORES = ("id",)  # it only tells apart the objects of one run
 Content = tuple[bytes | None, bytes]
 """The key and the value of a record. Clients may send the same content several times."""
 Place = tuple[SegmentId, Offset]

@@ -25,6 +25,7 @@ from malachi_model.spec.truth import Passed, entry_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Cursor, Offset, Page, RangeId, Record, Skip
 
+_CACHE_IGNORES = ("id",)  # it only tells apart the objects of one run
 EXPOSURE = "it needs to know what a frontend has been told, and a case makes up its refreshes"
 CAUSE = "it needs to know whether a request has a cause to fail, which a case does not say"
 CALLERS = "it is about timers or retention, which a case does not run"

@@ -84,6 +84,7 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
         *OF_REPLICAS * 2 * (script.replicas > 1),
     ]
     own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
+    own += ["stop"] * ("heal" in own)  # there is little to heal without it
     kinds += [kind for kind in own for _ in range(dice.pick((2, 3, 5)))]
     acts = []
     for kind in dict.fromkeys(kinds):

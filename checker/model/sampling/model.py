@@ -10,14 +10,13 @@ from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.rule_invariants import first_violation, in_force
-from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import Model
 
 
 def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) -> Model:
     """Return the model of a script with `steps`, with every invariant that a random run checks."""
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
-    space = OrderedSpace(script, 0, stepper)
-    call_model_function("the run", lambda: space.add_violations(*first_violation(script, rules)))
+    space = OrderedSpace(script, stepper)
+    space.add_violations(*first_violation(script, rules))
     others = {each: all_invariants()[each] for each in sorted(in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)

@@ -43,6 +43,7 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
     "expected-replicas": ("a_heal_sends_every_command",),
     "enough-fences": ("a_failover_seals_only_what_a_majority_answered",),
     "keep-latch": ("a_cut_copy_ends_at_the_edge",),
+    "write-back": ("a_fence_answers_where_the_log_ends",),
 }
 """For each repair, the invariants that describe what it changes. Its own take their place."""
 

@@ -57,7 +57,8 @@ class Shrinker:
                     met = tuple(each for each in step.faults if each not in player.scripted)
                     player.played[-1] = Played(step._replace(faults=met), used)
         player.finish()
-        is_kept = self._fails(player) and (script or _size_of(player) < _size_of(self.smallest))
+        is_smaller = script or _size_of(player) < _size_of(self.smallest)
+        is_kept = player.played and is_smaller and self._fails(player)  # a script needs a step
         self.smallest = player if is_kept else self.smallest
         return bool(is_kept)
 

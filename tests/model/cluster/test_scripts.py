@@ -83,7 +83,7 @@ def test_a_fault_that_happens_in_one_order_alone_is_no_mistake(built):
 def test_what_may_be_unreliable_is_what_the_acts_ask_for():
     code = "".join(each.read_text("utf-8") for each in Path(settings.__file__).parent.glob("*.py"))
 
-    assert {*re.findall(r'goes_wrong\("(.+?)"', code)} == {*settings.UNRELIABLE}
+    assert {*re.findall(r'injects_fault\("(.+?)"', code)} == {*settings.UNRELIABLE}
 
 
 def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):

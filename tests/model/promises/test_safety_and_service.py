@@ -10,6 +10,7 @@ from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.auditing import Service
 from malachi_model.checker.model.cluster.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import Surroundings
 from malachi_model.checker.model.cluster.stepping import Stepper, initial_parts
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.promises.harm import INVARIANTS
@@ -63,11 +64,6 @@ NEEDING = {
             leaders="alternating",
             messages="joined",
         ),
-    ),
-    "a damaged primary": (
-        "write-back",
-        LOST,
-        run(*WRITTEN, "the copies at b1 are damaged", "f1 rolls", *ROUND, *SERVED, **THREE),
     ),
     "a follower is down": (
         "confirm-end",
@@ -288,7 +284,9 @@ def test_the_fewest_brokers_return_that_leave_each_segment_a_majority(replicas, 
     opened = RegisterSegment(SEGMENT.range_id, SEGMENT, tuple(replicas.split()), 0)
     control, _ = vnodes.command(initial_parts(setup)[0].view, opened)
 
-    assert Service(setup, control, frozenset(down.split())).needed == tuple(needed.split())
+    around = Surroundings(down=frozenset(down.split()))
+
+    assert Service(setup, control, around).needed == tuple(needed.split())
 
 
 def log(start, count):

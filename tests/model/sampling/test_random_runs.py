@@ -28,7 +28,11 @@ from malachi_model.checker.search.explore import search
 ALL = frozenset(REPAIRS)
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
 """The audit's own act, the messages of today's callers, and a step that a script has wrong."""
-WITHIN_A_STEP = {"has_healed", "has_settled", "release", "refresh", "send_fences"}
+WITHIN_A_STEP = {
+    *("has_healed", "has_settled", "release"),
+    *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),
+}
+"""These run within another step, such as the last of a write-back, and are not counted."""
 
 
 def searched(steps, repairs=ALL, **settings):
@@ -38,9 +42,9 @@ def searched(steps, repairs=ALL, **settings):
 
 @pytest.mark.slow
 def test_they_reach_every_act_message_and_fault_and_the_repaired_protocol_holds():
-    tally = Sample(ALL, range(500)).play()
+    tally = Sample(ALL, range(600)).play()
 
-    assert (tally.runs, tally.failing, tally.holes) == (500, None, {})
+    assert (tally.runs, tally.failing, tally.holes) == (600, None, {})
     assert {name for name, each in ACTS.items() if each.kind} <= tally.reached
     assert TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP <= tally.reached
     assert {*UNRELIABLE} <= tally.reached
@@ -146,8 +150,10 @@ FOUND = {
         {"brokers": 3, "replicas": 3},
     ),
     "a jump of the clock holds no producer": (
-        "1: f1 produces a0 at once; 2: f1 rolls at once, but seal_segment gets no answer;"
-        " 3: f1 produces b0 at once; 4: the clock of f1 jumps by -3; 5: time passes",
+        (
+            "1: f1 produces a0 at once; 2: f1 rolls at once, but seal_segment gets no answer;"
+            " 3: f1 produces b0 at once; 4: the clock of f1 jumps by -3; 5: time passes"
+        ),
         {},
     ),
     "a name waits for the broker of its old head": (
@@ -159,13 +165,17 @@ FOUND = {
         {"vnodes": 2},
     ),
     "a roll is owed in a retired range": (
-        "1: f2 produces a0 b0 at once; 2: f1 rolls at once; 3: f1 produces c0 at once;"
-        " 4: f1 drops r0.s0 at once; 5: f1 splits r0 at once; 6: f2 refreshes at once",
+        (
+            "1: f2 produces a0 b0 at once; 2: f1 rolls at once; 3: f1 produces c0 at once;"
+            " 4: f1 drops r0.s0 at once; 5: f1 splits r0 at once; 6: f2 refreshes at once"
+        ),
         {"roll_at": 2},
     ),
     "the coordinator's fence excuses until its seal is sent": (
-        "1: f1 produces a0 at once; 2: f1 fails over from b1; 2: goes on;"
-        " 3: f2 looks for orphaned fences; 4: f2 produces b0 and waits",
+        (
+            "1: f1 produces a0 at once; 2: f1 fails over from b1; 2: goes on;"
+            " 3: f2 looks for orphaned fences; 4: f2 produces b0 and waits"
+        ),
         {"brokers": 3, "replicas": 3},
     ),
 }
