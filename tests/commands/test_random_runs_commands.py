@@ -131,9 +131,18 @@ def test_the_first_failing_seed_counts_in_whatever_order_samples_end():
         ["check", "run:steps=f1 rolls"],
         ["check", "run:steps=1: f1 rols"],
         ["check", "run:steps=1: f3 rolls"],
+        ["check", "run:steps=1: f1 produces x0"],
+        ["check", "run-repaired:steps=1: f1 produces a0 at once, but the moon explodes"],
+        ["check", "run-repaired:steps=1: f1 produces a0, but the batch is lost"],
+        ["check", "run-repaired:steps=1: f1 produces a0 at once; 1: goes on"],
     ],
     ids=" ".join,
 )
 def test_a_wrong_command_line_about_a_run_gets_one_line(arguments, capsys):
     assert run(arguments) == Exit.USAGE
     assert capsys.readouterr().err.count("\n") == 1
+
+
+@pytest.mark.slow
+def test_a_finding_that_shows_only_in_the_copies_counts_as_reachable_today():
+    assert run(["findings", "F86"]) == Exit.OK

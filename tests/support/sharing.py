@@ -21,16 +21,16 @@ def shared(function):
     """
 
     @wraps(function)
-    def once(*arguments):
+    def once(*arguments, **named):
         if not _folders:
-            return function(*arguments)
-        key = repr((function.__module__, function.__qualname__, arguments))
+            return function(*arguments, **named)
+        key = repr((function.__module__, function.__qualname__, arguments, named))
         with (_folders[0] / sha256(key.encode()).hexdigest()).open("a+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)  # the other worker waits, and does not compute it too
             file.seek(0)
             if stored := file.read():
                 return pickle.loads(stored)  # noqa: S301 - written by this run
-            result = function(*arguments)
+            result = function(*arguments, **named)
             file.write(pickle.dumps(result))
             return result
 

@@ -355,7 +355,8 @@ class CheckRun:
             or not scope.size
             or (self.is_named and not check_report.size_problem(scope, report))
         )
-        if is_asked and report.verdict == "holds" and naming.is_fixed_script(scope.name):
+        has_faults = naming.is_fixed_script(scope.name) or naming.is_one_run(scope.name)
+        if is_asked and report.verdict == "holds" and has_faults:
             from malachi_model.checker.model.scopes.building import reject_impossible_faults  # noqa: PLC0415 - slow to import
 
             reject_impossible_faults(
@@ -419,7 +420,7 @@ class CheckRun:
 
         if scope.name in self.ahead:
             return self.ahead[scope.name]
-        if not self.can_use_cache:
+        if not self.can_use_cache or naming.is_one_run(scope.name):
             return run_search(scope.build())
         job = Job(scope.build)
         return self.searches.cached(job) or self.searches.run_job(job, run_search)
@@ -460,7 +461,7 @@ class CheckRun:
                 output.say(line)
 
     def extra_json(self) -> dict[str, object]:
-        """Return the additional fields of the JSON report."""
+        """Return the JSON fields for defects, findings and random runs, as far as they ran."""
         results = (self.expected, self.sampled)
         return {key: value for it in results if it for key, value in it.as_json().items()}
 

@@ -121,7 +121,8 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
     Return the runs that harm clients, keyed by finding. If a result contradicts `today.toml`, print
     that and return None.
     """
-    runs = {each.finding: shortest_run(each.scope) for each in statuses if each.scope}
+    searched = (each for each in statuses if each.scope)
+    runs = {it.finding: shortest_run(it.scope, is_for_test=bool(it.promise)) for it in searched}
     wrong = [
         STATUSES[name] for name, run in runs.items() if STATUSES[name].is_reachable != bool(run)
     ]
@@ -134,7 +135,7 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Search the findings and write their ExUnit tests; raise if an existing file differs."""
+    """Write each testable finding's run as an ExUnit test; BROKEN if `today.toml` is wrong."""
     tested = [each for each in statuses if each.promise]
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)

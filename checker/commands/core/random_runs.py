@@ -23,7 +23,7 @@ from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.output import progress_line, write_file
+from malachi_model.checker.support.output import complain, progress_line, write_file
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.wording import counted
 
@@ -75,7 +75,9 @@ def play_unless_cached(protocol: Protocol, seeds: range, playing: Playing) -> Ta
     if tally is None:
         tally = play_all(samples_of(protocol, seeds), playing)
         if cache and key and tally.failing is None and tally.runs == len(seeds):
-            cache.write(key, tally)
+            reason = cache.write(key, tally)
+            if reason is not None:
+                complain(f"the random runs are not cached: {reason}")
     return tally
 
 

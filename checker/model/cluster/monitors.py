@@ -429,12 +429,13 @@ def _sweep_cases(it: Swept, _: Cluster) -> Cases:
 
 @monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
 def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
-    """Yield a newly sealed segment, with the end of each replica's copy."""
+    """Yield a newly sealed segment, with each replica's end, unless it has moved (REP-13)."""
     if isinstance(it.command, commands.SealSegment) and it.after != it.before:
         segment_id = it.command.segment_id
         sealed = metadata_of(it.after, segment_id.range_id.topic).segments[segment_id]
         copies = cluster.copies(segment_id).items()
-        yield sealed, {each: log.end for each, log in copies if each in sealed.replica_set}
+        if "fixed-head" in cluster.rules.repairs or dict(copies).keys() <= {*sealed.replica_set}:
+            yield sealed, {each: log.end for each, log in copies if each in sealed.replica_set}
 
 
 @monitor_for(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)

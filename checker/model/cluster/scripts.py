@@ -125,6 +125,8 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
             if record in produced:  # the invariants know a record by its name
                 said = f"{produced[record]!r} and {line!r} both produce {record}"
                 yield line, f"{said}: give each record a name of its own"
+            elif script.steps and re.fullmatch(r"([xyz])\1?\d", record):
+                yield line, f"the audit produces {record} too: begin names with a letter before x"
             produced[record] = line
         brokers = re.findall(r"\bb\d\b", "" if produces else line)
         for setting, named, known in (

@@ -1,14 +1,16 @@
 """Builds the searchable model of one run, so that it is shown and saved as any scope is."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.judging import cluster_model
-from malachi_model.checker.model.cluster.ordered import OrderedSpace
+from malachi_model.checker.model.cluster.ordered import OrderedSpace, step_of
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import first_violation, in_force
 from malachi_model.checker.search.model import Model
 
@@ -20,3 +22,15 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
     space.add_violations(*first_violation(script, rules))
     others = {each: all_invariants()[each] for each in sorted(in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)
+
+
+def unmet_steps(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
+    """Yield each of a script's `steps` that does not do what it says, with the reason."""
+    player = Player(script, rules)
+    for line in script.steps:
+        if not player.broken:
+            player.play(step_of(line))
+    for step, possible in player.unmet.items():
+        listed = ", ".join(map(repr, possible)) or "no fault"
+        why = f"this step can meet {listed}" if step.faults else "no such message is under way"
+        yield str(step), f"{str(step)!r} does not come about: {why}"

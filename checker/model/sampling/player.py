@@ -10,7 +10,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
 from malachi_model.checker.model.cluster.cluster import Cluster
-from malachi_model.checker.model.cluster.ordered import RunStep, step_of
+from malachi_model.checker.model.cluster.ordered import RunStep, nothing_arrives, step_of
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import PAGES_OF_A_RUN, Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
@@ -45,6 +45,9 @@ class Player(Cluster):
         self.played: list[Played] = []
         self.broken: frozenset[str] = frozenset()
         self.is_audited = False
+        self.unmet: dict[RunStep, tuple[str, ...]] = {}
+        """The steps whose message or fault did not come about, with the faults that could have."""
+        self._chances_met: list[str] = []
         self.reached: set[str] = set()
         """The names of the acts and messages that ran, and the kinds of the faults that hit."""
         self._is_hit: Callable[[str], bool] | None = None
@@ -62,6 +65,8 @@ class Player(Cluster):
         self._is_hit, self._drawn = None if task.is_whole else is_hit, []
         self.reached.add(task.name)
         self.messages += step.mark(self.run_and_judge(task))
+        if self.scripted or task.name == nothing_arrives.__name__:
+            self.unmet.setdefault(step, tuple(dict.fromkeys(self._chances_met)))
         self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
         if step.line:
             self.used = self.used.after(task, self.setup.frontends)
@@ -87,11 +92,12 @@ class Player(Cluster):
 
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run a task, with all its messages if it is atomic; return those that it leaves."""
-        self.is_whole, self.late, self.facts = task.is_whole, [], []
+        self.is_whole, self.late, self.facts, self._chances_met = task.is_whole, [], [], []
         self.scripted, pending = task.fault.split(" and ") if task.fault else [], [task]
         while pending:
             self.following, self.possible, self.has_failed = [], [], False
             self.perform(pending.pop())
+            self._chances_met += self.possible
             pending += self.following[::-1] if task.is_whole else ()
         observer = Observer(
             self._configuration, self.history, self._exposures, is_wrong=task.is_wrong
