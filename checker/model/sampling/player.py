@@ -53,9 +53,9 @@ class Player(Cluster):
         self._is_hit: Callable[[str], bool] | None = None
         self._drawn: list[str] = []
 
-    def situation(self, used: Used | None = None) -> Situation:
+    def situation(self) -> Situation:
         """Return the present state, for the acts to offer their lines in."""
-        seen = self.control, self.disks, self.surroundings, used or self.used
+        seen = self.control, self.disks, self.surroundings, self.used
         is_idle, wipes = not self.messages, self.callers.wipes
         return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
 
