@@ -294,6 +294,10 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
         found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
         if not is_elsewhere:
             cluster.say(_describe_pages(found[-1]))
+    if not cluster.setup.is_joined:  # only then can a copy outlive its topic
+        read = frozenset(each for it in found for each in it.sources)
+        unlisted = read.difference(metadata_of(cluster.control, asked.topic).ranges)
+        asked = replace(asked, unlisted=unlisted)
     cluster.report(replace(asked, ranges=tuple(found)))
     return leaders
 

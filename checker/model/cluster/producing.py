@@ -30,7 +30,14 @@ from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.rolling import is_sealed
 from malachi_model.reference.store import NO_QUORUM, Log
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Appended, Failed, Refusal, ReplicateReply, Sealed
+from malachi_model.spec.replies import (
+    Appended,
+    Failed,
+    InsufficientDomains,
+    Refusal,
+    ReplicateReply,
+    Sealed,
+)
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -424,5 +431,6 @@ def _fail_produce(
     what: str = "",
 ) -> None:
     """Report a produce as refused; `is_overlapped` says that a concurrent act excuses that."""
-    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped))
+    unplaced = request.topic if isinstance(reply, InsufficientDomains) else None
+    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped, unplaced))
     cluster.say(f"{what or records_text(request.records)} fails with {error_of(reply)}")

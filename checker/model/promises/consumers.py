@@ -41,7 +41,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
             fact.budget,
             longest,
             promised,
-            deleted_records(observer, fact.ranges),
+            deleted_records(observer, fact),
         )
     )
 
@@ -74,13 +74,13 @@ def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages
     )
 
 
-def deleted_records(observer: Observation, ranges: Iterable[facts.Pages]) -> frozenset[Written]:
-    """Return the records of deleted topics in the ranges read, except in reused range ids."""
+def deleted_records(observer: Observation, fact: facts.Consuming) -> frozenset[Written]:
+    """Return the records of deleted topics in the ranges read, unless a new topic wrote there."""
     history = observer.history
     if not history.deleted:
         return history.deleted
-    read = {source for each in ranges for source in each.sources}
-    read -= {each.range_id for each in history.written}
+    read = {source for each in fact.ranges for source in each.sources}
+    read -= {each.range_id for each in history.written} - fact.unlisted
     return frozenset(each for each in history.deleted if each.range_id in read)
 
 

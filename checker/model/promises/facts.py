@@ -153,6 +153,8 @@ class Refused:
     error: str
     is_overlapped: bool = False
     """Whether another act came between its steps: a restart, a second fence, a change of leader."""
+    topic: TopicName | None = None
+    """The topic for which the frontend found no place for a new segment, if that is the error."""
 
 
 class Copies(NamedTuple):
@@ -421,6 +423,8 @@ class Consuming:
     has_ancestors: bool = True
     is_judged: bool = True
     """Whether to check the consumer's records now. If False, a later read checks them."""
+    unlisted: frozenset[RangeId] = frozenset()
+    """The ranges that were read, and that the control plane no longer lists."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,8 @@ from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.promises.freshness import defer_records, due_without_end
 from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
-from malachi_model.checker.model.promises.requests import on_set, topic_placement
+from malachi_model.checker.model.promises.requests import has_no_place, on_set
 from malachi_model.spec.answers import Holding, Receipt, Response, Written
-from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Offset
@@ -25,9 +24,7 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
         earlier.append((record.key, record.value))
     if pairs:
         observer.note(order=history.order | pairs)
-    wish = topic_placement(observer, fact.topic)
-    has_no_place = wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
-    if not (may_fail(observer) or has_no_place):
+    if not (may_fail(observer) or has_no_place(observer, fact.topic)):
         values = {each.value for each in fact.records}
         observer.expose(observer.name, unexcused=observer.exposure.unexcused | values)
 

@@ -34,10 +34,11 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     """Tell the invariants that a produce failed, and whether it was allowed to fail.
 
     It was allowed to fail if there was a valid reason, such as a fault, at any time while it
-    was pending.
+    was pending. A hard policy that leaves no place is a reason for that error alone.
     """
     values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
     is_excused = fact.is_overlapped or may_fail(observer) or not values <= unexcused
+    is_excused |= fact.topic is not None and has_no_place(observer, fact.topic)
     observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
     observer.expose(observer.name, unexcused=unexcused - values)
 
@@ -128,6 +129,12 @@ def topic_placement(observer: Observation, topic: TopicName) -> Wish:
     policy = observer.configuration.policies.get(policy_name)
     spread_by = observer.configuration.options.spread_by if policy is None else policy.spread_by
     return placement_rules(observer, spread_by)
+
+
+def has_no_place(observer: Observation, topic: TopicName) -> bool:
+    """Return whether a hard policy forbids this step's frontend to open a segment of a topic."""
+    wish = topic_placement(observer, topic)
+    return wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
 
 
 def known_policies(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]:

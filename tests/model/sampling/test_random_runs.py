@@ -178,6 +178,21 @@ FOUND = {
         ),
         {"brokers": 3, "replicas": 3},
     ),
+    "a stale frontend serves a deleted topic after it has written to it": (
+        (
+            "1: f1 produces a0 at once; 2: f2 deletes t and creates it again at once, but the order"
+            " misses b1 and the order misses b1; 3: f1 produces b3 and waits;"
+            " 4: the consumer reads through f1"
+        ),
+        {"brokers": 2, "replicas": 2},
+    ),
+    "a hard policy is bound while a produce waits": (
+        (
+            "1: f1 produces a0 at once; 2: f1 produces b0; 3: f1 binds t to zones;"
+            " 4: f1 rolls at once; 2: goes on"
+        ),
+        {"brokers": 3, "replicas": 3, "racks": "a b c"},
+    ),
 }
 """Runs in which the model or an invariant was wrong."""
 
