@@ -27,11 +27,11 @@ from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import loaded_frontend
 from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
 from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.calls import Profile, plain_options
+from malachi_model.checker.model.calls.calls import plain_options
 from malachi_model.checker.model.calls.environment import ANSWERS, Coming, Injected, Installed
 from malachi_model.checker.model.calls.events import Event, observed_rules
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.rules import NOW
+from malachi_model.checker.model.calls.rules import NOW, Profile
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown

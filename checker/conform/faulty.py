@@ -17,11 +17,10 @@ from malachi_model.checker.model.calls.calls import (
     Arguments,
     Effects,
     Forwarder,
-    Profile,
     Run,
 )
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation, operation_with
-from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.calls.rules import Function, Profile
 from malachi_model.checker.model.defects import reading
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.reference import producing, rolling

@@ -12,13 +12,14 @@ from importlib.resources import files
 from pathlib import Path
 
 from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
-from malachi_model.checker.model.calls.calls import PROFILES, Profile, plain_options
+from malachi_model.checker.model.calls.calls import PROFILES, plain_options
 from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_args
 from malachi_model.checker.model.calls.recorded_calls import write_reply as written_reply
 from malachi_model.checker.model.calls.recording_codecs import codec_for
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import begun as case_begun
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read

@@ -20,7 +20,8 @@ from malachi_model.checker.conform.scenarios import (
 )
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
-from malachi_model.checker.model.calls.calls import PROFILES, Profile
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.support.exits import CommandError, unknown_name
 

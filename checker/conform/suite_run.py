@@ -19,9 +19,9 @@ from malachi_model.checker.conform.session import AdapterSession, greet
 from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.variants import Repairs, missing_repair
-from malachi_model.checker.model.calls.calls import Profile
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import View
 

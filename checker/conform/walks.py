@@ -15,9 +15,10 @@ from malachi_model.checker.conform.arguments import draw_arguments
 from malachi_model.checker.conform.random_values import Walker
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.steps import BrokerCall, Step, outer_event
-from malachi_model.checker.model.calls.calls import PROFILES, Kind, Profile
+from malachi_model.checker.model.calls.calls import PROFILES, Kind
 from malachi_model.checker.model.calls.environment import MODES, Injected, new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.spec import commands, replies, vocabulary
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import ByteSize, Count, Offset, PolicyName, TopicPolicy, VnodeId

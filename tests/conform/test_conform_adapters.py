@@ -22,7 +22,7 @@ from malachi_model.checker.conform.suite_run import (
     run_scenario,
 )
 from malachi_model.checker.conform.walks import walks
-from malachi_model.checker.model.calls.calls import Profile
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import claim, run_all

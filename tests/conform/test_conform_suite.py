@@ -30,8 +30,9 @@ from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
-from malachi_model.checker.model.calls.calls import PROFILES, Profile
+from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.spec.clauses import clause_of

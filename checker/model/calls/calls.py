@@ -1,4 +1,4 @@
-"""The table of a frontend's calls, each of which is a function of the reference.
+"""The table of a frontend's calls, each of which is a function of the reference that `Rules` names.
 
 The function's signature defines the call's arguments, effects and reply. The messages of the
 conformance protocol (protocol 1) are derived from it: each argument of the function is an argument
@@ -12,38 +12,21 @@ from inspect import signature
 from types import MappingProxyType
 from typing import Any, Literal, Protocol, get_args, get_origin, get_type_hints
 
-from malachi_model.reference import (
-    frontend,
-    healing,
-    placing,
-    producing,
-    ranges,
-    reading,
-    refreshing,
-    rolling,
-)
+from malachi_model.checker.model.calls.rules import Profile, Rules
 from malachi_model.reference.frontend import Frontend, Options
-from malachi_model.reference.vnodes import View, merged
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, InvalidArgument, Ok, ReadReply, ReplicateReply
-from malachi_model.spec.values import replace
+from malachi_model.spec.replies import CommandReply, Ok, ReadReply, ReplicateReply
 from malachi_model.spec.vocabulary import (
-    Attributes,
     Broker,
-    ByteSize,
     Count,
     Dispatch,
     Offset,
     PolicyName,
     SegmentId,
-    TopicName,
     TopicPolicy,
 )
 
-Profile = Literal[
-    "core", "plan", "roll", "reshape", "history", "heal", "recover", "cache", "policy"
-]
 PROFILES: tuple[Profile, ...] = get_args(Profile)
 Kind = Literal["command", "replicate", "read", "policy"]
 """A kind of effect, which is a request that a call makes to the control plane or a store."""
@@ -264,94 +247,11 @@ def plain_options(options: Options) -> dict[str, Any]:
     return {name: getattr(options, name) for name in OPTIONS}
 
 
-def open_(  # the parameters are the arguments of the message
-    front: Frontend,
-    brokers: tuple[Broker, ...],
-    replication_factor: int,
-    segment_max_bytes: ByteSize,
-    spread_by: str | None,
-    broker_attributes: Map[Broker, Attributes],
-    min_domains: int | None,
-    placement_policy: Literal["hard", "soft"],
-    view: View,
-) -> Frontend | InvalidArgument:
-    """Open an empty frontend that uses the same hash and ranking functions as `front`."""
-    try:
-        opened = frontend.open(
-            brokers=brokers,
-            replication_factor=replication_factor,
-            segment_max_bytes=segment_max_bytes,
-            spread_by=spread_by,
-            broker_attributes=broker_attributes,
-            min_domains=min_domains,
-            placement_policy=placement_policy,
-            view=view,
-        )
-    except ValueError as error:
-        return InvalidArgument("options", str(error))
-    given = front.options
-    hashed = replace(opened.options, position_fun=given.position_fun, rank_fun=given.rank_fun)
-    return replace(opened, options=hashed)
-
-
-def domain_violations(front: Frontend) -> Map[TopicName, Count]:
-    """Count each topic's segments that span too few failure domains, in the frontend's view."""
-    return placing.domain_violations(front)
-
-
-def domain_violations_over(front: Frontend, view: View) -> Map[TopicName, Count]:
-    """Count each topic's segments that span too few failure domains, in the given view."""
-    return placing.domain_violations(front, merged(view))
-
-
-CALLS: Mapping[str, Call] = MappingProxyType(
-    {
-        each.name: each
-        for each in (
-            Call(ranges.create_topic, "core", {"topic": "name"}),
-            Call(ranges.active_range_ids, "core"),
-            Call(ranges.metadata, "core"),
-            Call(ranges.split_range, "reshape"),
-            Call(ranges.merge_ranges, "reshape", {"first": "a", "second": "b"}),
-            Call(ranges.delete_segment, "reshape"),
-            Call(ranges.commit_offset, "history", {"positions": "offsets"}),
-            Call(ranges.committed_offsets, "history"),
-            Call(ranges.bind_topic_policy, "policy"),
-            Call(ranges.topic_policy_name, "policy"),
-            Call(ranges.topics_bound_to, "policy"),
-            Call(open_, "core"),
-            Call(placing.set_brokers, "policy"),
-            Call(placing.set_broker_attributes, "policy"),
-            Call(domain_violations, "policy"),
-            Call(domain_violations_over, "policy"),
-            Call(producing.produce, "core"),
-            Call(producing.produce_plan, "plan"),
-            Call(producing.adopt_offsets, "plan"),
-            Call(rolling.active_roll, "roll"),
-            Call(rolling.due_rolls, "roll"),
-            Call(rolling.request_rolls, "roll"),
-            Call(rolling.fences_to_send, "roll"),
-            Call(rolling.is_awaiting_fence, "roll"),
-            Call(rolling.range_awaiting_fence, "roll"),
-            Call(rolling.forget_fence, "roll"),
-            Call(rolling.record_fence, "roll"),
-            Call(rolling.record_seal, "roll"),
-            Call(rolling.forget_sealed, "roll"),
-            Call(refreshing.put_cache, "cache"),
-            Call(refreshing.drop_stale_active_segments, "cache"),
-            Call(refreshing.journal, "cache"),
-            Call(refreshing.take_journal, "cache"),
-            Call(refreshing.replay_journal, "cache"),
-            Call(refreshing.seed_range_state, "recover"),
-            Call(refreshing.seed_unrecovered_range, "recover"),
-            Call(refreshing.is_unrecovered, "recover"),
-            Call(healing.apply_heal, "heal"),
-            Call(healing.apply_heal_reply, "heal"),
-            Call(reading.read, "core"),
-            Call(reading.read_consume, "history"),
-            Call(reading.stream_history, "history"),
-            Call(reading.read_history, "history"),
-        )
-    }
-)
+CALL_OF_RULE: Mapping[str, Call] = {
+    rule: Call(**declared)
+    for rule in Rules.__annotations__
+    if (declared := Rules.__dataclass_fields__[rule].metadata)
+}
+"""Maps each field of `Rules` that is declared with `call` to its call, in the order written."""
+CALLS: Mapping[str, Call] = MappingProxyType({each.name: each for each in CALL_OF_RULE.values()})
 """Every call, by its name."""

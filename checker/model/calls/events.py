@@ -5,10 +5,11 @@ be observed, recorded, or run on another implementation.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 from typing import Any, NamedTuple, get_origin
 
 from malachi_model.checker.model.calls.calls import (
+    CALL_OF_RULE,
     CALLS,
     Answered,
     Arguments,
@@ -22,9 +23,7 @@ from malachi_model.reference.frontend import Frontend, no_policy
 from malachi_model.reference.vnodes import View
 
 RULE_OF: Mapping[str, str] = {
-    call.name: call.function.__name__
-    for call in CALLS.values()
-    if call.function.__name__ in {each.name for each in fields(Rules)}
+    call.name: rule for rule, call in CALL_OF_RULE.items() if call.name != "open"
 }
 """Maps a call's name to the field of `Rules` that holds its function.
 

@@ -15,11 +15,10 @@ from malachi_model.checker.model.calls.calls import (
     Effects,
     Forwarder,
     Kind,
-    Profile,
     Run,
 )
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.calls.rules import Function, Rules
+from malachi_model.checker.model.calls.rules import Function, Profile, Rules
 from malachi_model.checker.model.calls.terms import Term, fields
 from malachi_model.checker.model.calls.wire_codecs import (
     Codec,

@@ -3,7 +3,9 @@
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, partial, wraps
+from inspect import signature
 
+from malachi_model.checker.model.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.calls.rules import RAFT, Changes, Function, Rules, with_changes
 from malachi_model.checker.model.calls.terms import MalformedError, Term, items, text
 from malachi_model.checker.support.wording import DataFileError, unknown
@@ -12,30 +14,18 @@ from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.replies import CommandReply, Ok
 
 READS = ("read", "read_consume", "stream_history", "read_history")
 PRODUCES = ("produce", "produce_plan")
-COMMAND_FUNS = {
-    "produce": 3,
-    "produce_plan": 2,
-    "create_topic": 2,
-    "split_range": 1,
-    "merge_ranges": 2,
-    "record_fence": 4,
-    "record_seal": 4,
+COMMANDING = {
+    rule: [*signature(call.function).parameters].index("command_fun") - 1
+    for rule, call in CALL_OF_RULE.items()
+    if "command" in call.effects and call.reply is not Ok
 }
-"""The calls that lose their view update if they fail after sending a command.
-
-Each maps to the index of its `command_fun` argument.
-"""
-COMMANDING = COMMAND_FUNS | {
-    "delete_segment": 1,
-    "commit_offset": 3,
-    "bind_topic_policy": 2,
-    "apply_heal_reply": 1,
-}
-"""All calls that send commands and return a reply, in the same form."""
+"""All calls that send commands and return a reply, each with the index of its `command_fun`."""
+DROPPING = (*PRODUCES, "create_topic", "split_range", "merge_ranges", "record_fence", "record_seal")
+"""The calls that lose their view update if they fail after sending a command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,8 +87,8 @@ REPAIRS: Mapping[str, Repair] = {
             {
                 "bring": ignoring_original(repairs.fetch_topic),
                 **{
-                    name: _bind_command_index(place, repairs.keep_what_came)
-                    for name, place in COMMAND_FUNS.items()
+                    name: _bind_command_index(COMMANDING[name], repairs.keep_what_came)
+                    for name in DROPPING
                 },
             },
         ),

@@ -5,16 +5,16 @@ functions, and so affects every model that runs these rules.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import partial, wraps
-from typing import Any
+from typing import Any, Literal, TypeVar
 
-from malachi_model.checker.model.calls.calls import domain_violations_over
 from malachi_model.reference import (
     calling,
     commanding,
     coordinating,
+    frontend,
     healing,
     placing,
     producing,
@@ -69,7 +69,9 @@ from malachi_model.spec.vocabulary import (
     Roll,
     Segment,
     SegmentId,
+    Sequence,
     TopicName,
+    VnodeId,
 )
 
 NOW = Millis(0)
@@ -78,6 +80,11 @@ WINDOW = Millis(1)
 """How long a frontend waits for the answer to a fence before it may send it again."""
 
 Function = Callable[..., Any]
+Rule = TypeVar("Rule", bound=Function)
+Profile = Literal[
+    "core", "plan", "roll", "reshape", "history", "heal", "recover", "cache", "policy"
+]
+"""A group of calls that an implementation may offer or leave out as a whole."""
 Changes = Mapping[str, object]
 """Maps the name of a field of `Rules` to its replacement.
 
@@ -168,69 +175,171 @@ def remake(view: View, bits: int) -> View:
     return vnodes.command(gone, CreateTopic(topic, bits), NOW)[0]
 
 
+def open_(  # the parameters are the arguments of the message
+    front: Frontend,
+    brokers: tuple[Broker, ...],
+    replication_factor: int,
+    segment_max_bytes: ByteSize,
+    spread_by: str | None,
+    broker_attributes: Map[Broker, Attributes],
+    min_domains: int | None,
+    placement_policy: Literal["hard", "soft"],
+    view: View,
+) -> Frontend | InvalidArgument:
+    """Open an empty frontend that uses the same hash and ranking functions as `front`."""
+    try:
+        opened = frontend.open(
+            brokers=brokers,
+            replication_factor=replication_factor,
+            segment_max_bytes=segment_max_bytes,
+            spread_by=spread_by,
+            broker_attributes=broker_attributes,
+            min_domains=min_domains,
+            placement_policy=placement_policy,
+            view=view,
+        )
+    except ValueError as error:
+        return InvalidArgument("options", str(error))
+    given = front.options
+    hashed = replace(opened.options, position_fun=given.position_fun, rank_fun=given.rank_fun)
+    return replace(opened, options=hashed)
+
+
+def domain_violations(front: Frontend) -> Map[TopicName, Count]:
+    """Count each topic's segments that span too few failure domains, in the frontend's view."""
+    return placing.domain_violations(front)
+
+
+def domain_violations_over(front: Frontend, view: View) -> Map[TopicName, Count]:
+    """Count each topic's segments that span too few failure domains, in the given view."""
+    return placing.domain_violations(front, vnodes.merged(view))
+
+
+def call(
+    function: Rule, profile: Profile, *, on_wire: Function | None = None, **details: Changes
+) -> Rule:
+    """Declare a field of `Rules` as a call of a frontend, with `function` as its default.
+
+    Messages, events and schemas follow from its signature, or from that of `on_wire` if adapters
+    get other arguments. `details` are further fields of `calls.Call`: `recorded` and `later`.
+    """
+    declared = {"function": on_wire or function, "profile": profile, **details}
+    return field(default=function, metadata=declared)
+
+
 @dataclass(frozen=True, slots=True)
 class Rules(Calls):
     """All functions of the protocol: of frontends, their callers, stores and control plane."""
 
-    # The calls of a frontend, beside those of `Calls`
-    produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]] = producing.produce_plan
-    produce: Callable[..., tuple[Frontend, Produced | Refusal]] = producing.produce
-    forget_sealed: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend] = (
-        rolling.forget_sealed
+    # The calls of a frontend, also those that `Calls` has for the decisions of callers
+    create_topic: Callable[[Frontend, TopicName, int, CommandFun], Commanded] = call(
+        ranges.create_topic, "core", recorded={"topic": "name"}
     )
-    active_roll: Callable[[Frontend, RangeId], Roll | None] = rolling.active_roll
-    due_rolls: Callable[[Frontend], tuple[Roll, ...]] = rolling.due_rolls
-    request_rolls: Callable[[Frontend, Iterable[tuple[SegmentId, Segment]]], Frontend] = (
-        rolling.request_rolls
+    active_range_ids: Callable[[Frontend, TopicName], RangeIds] = call(
+        ranges.active_range_ids, "core"
     )
-    fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]] = (
-        rolling.fences_to_send
+    metadata: Callable[[Frontend], Metadata] = call(ranges.metadata, "core")
+    split_range: Callable[[Frontend, RangeId, CommandFun], Commanded] = call(
+        ranges.split_range, "reshape"
     )
-    range_awaiting_fence: Callable[[Frontend, TopicName, Millis, Millis], RangeId | None] = (
-        rolling.range_awaiting_fence
+    merge_ranges: Callable[[Frontend, RangeId, RangeId, CommandFun], Commanded] = call(
+        ranges.merge_ranges, "reshape", recorded={"first": "a", "second": "b"}
     )
-    forget_fence: Callable[[Frontend, Roll], Frontend] = rolling.forget_fence
-    record_fence: Recording = rolling.record_fence
-    record_seal: Recording = rolling.record_seal
-    is_unrecovered: Callable[[Frontend, RangeId], bool] = refreshing.is_unrecovered
-    read: Callable[[Frontend, RangeId, Offset, Count, ReadFun], ReadReply] = reading.read
+    delete_segment: Callable[[Frontend, SegmentId, CommandFun], Commanded] = call(
+        ranges.delete_segment, "reshape"
+    )
+    commit_offset: Callable[[Frontend, Group, TopicName, Positions, CommandFun], Commanded] = call(
+        ranges.commit_offset, "history", recorded={"positions": "offsets"}
+    )
+    committed_offsets: Callable[[Frontend, Group, TopicName], Positions] = call(
+        ranges.committed_offsets, "history"
+    )
+    bind_topic_policy: Callable[[Frontend, TopicName, PolicyName | None, CommandFun], Commanded] = (
+        call(ranges.bind_topic_policy, "policy")
+    )
+    topic_policy_name: Callable[[Frontend, TopicName], PolicyName | NoSuchTopic | None] = call(
+        ranges.topic_policy_name, "policy"
+    )
+    topics_bound_to: Callable[[Frontend, PolicyName], tuple[TopicName, ...]] = call(
+        ranges.topics_bound_to, "policy"
+    )
+    reopen: Callable[[Frontend, View], Frontend] = call(calling.reopen, "core", on_wire=open_)
+    set_brokers: Callable[[Frontend, Iterable[Broker]], Frontend | InvalidArgument] = call(
+        placing.set_brokers, "policy"
+    )
+    set_broker_attributes: Callable[[Frontend, Map[Broker, Attributes]], Frontend] = call(
+        placing.set_broker_attributes, "policy"
+    )
+    domain_violations: Callable[[Frontend], Map[TopicName, Count]] = call(
+        placing.domain_violations, "policy", on_wire=domain_violations
+    )
+    domain_violations_over: Callable[[Frontend, View], Map[TopicName, Count]] = call(
+        domain_violations_over, "policy"
+    )
+    produce: Callable[..., tuple[Frontend, Produced | Refusal]] = call(producing.produce, "core")
+    produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]] = call(
+        producing.produce_plan, "plan"
+    )
+    adopt_offsets: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend] = call(
+        producing.adopt_offsets, "plan"
+    )
+    active_roll: Callable[[Frontend, RangeId], Roll | None] = call(rolling.active_roll, "roll")
+    due_rolls: Callable[[Frontend], tuple[Roll, ...]] = call(rolling.due_rolls, "roll")
+    request_rolls: Callable[[Frontend, Iterable[tuple[SegmentId, Segment]]], Frontend] = call(
+        rolling.request_rolls, "roll"
+    )
+    fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]] = call(
+        rolling.fences_to_send, "roll"
+    )
+    is_awaiting_fence: Callable[[Frontend, RangeId, SegmentId, Millis, Millis], bool] = call(
+        rolling.is_awaiting_fence, "roll"
+    )
+    range_awaiting_fence: Callable[[Frontend, TopicName, Millis, Millis], RangeId | None] = call(
+        rolling.range_awaiting_fence, "roll"
+    )
+    forget_fence: Callable[[Frontend, Roll], Frontend] = call(rolling.forget_fence, "roll")
+    record_fence: Recording = call(rolling.record_fence, "roll")
+    record_seal: Recording = call(rolling.record_seal, "roll")
+    forget_sealed: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend] = call(
+        rolling.forget_sealed, "roll"
+    )
+    put_cache: Callable[[Frontend, View, Iterable[VnodeId]], Frontend] = call(
+        refreshing.put_cache, "cache"
+    )
+    drop_stale_active_segments: Callable[[Frontend], Frontend] = call(
+        refreshing.drop_stale_active_segments, "cache"
+    )
+    journal: Callable[[Frontend], Frontend] = call(refreshing.journal, "cache")
+    take_journal: Callable[[Frontend], tuple[tuple[Command, ...], Frontend]] = call(
+        refreshing.take_journal, "cache"
+    )
+    replay_journal: Callable[[Frontend, Iterable[Command]], Frontend] = call(
+        refreshing.replay_journal, "cache"
+    )
+    seed_range_state: Callable[[Frontend, RangeId, Offset, Sequence], Frontend] = call(
+        refreshing.seed_range_state, "recover"
+    )
+    seed_unrecovered_range: Callable[[Frontend, RangeId, Sequence], Frontend] = call(
+        refreshing.seed_unrecovered_range, "recover"
+    )
+    is_unrecovered: Callable[[Frontend, RangeId], bool] = call(refreshing.is_unrecovered, "recover")
+    apply_heal: Callable[[Frontend, Iterable[Command], CommandFun], Frontend] = call(
+        healing.apply_heal, "heal"
+    )
+    apply_heal_reply: Callable[[Frontend, Iterable[Command], CommandFun], Commanded] = call(
+        healing.apply_heal_reply, "heal"
+    )
+    read: Callable[[Frontend, RangeId, Offset, Count, ReadFun], ReadReply] = call(
+        reading.read, "core"
+    )
     read_consume: Callable[[Frontend, RangeId, ConsumeCursor, Count, ReadFun], Page | Refusal] = (
-        reading.read_consume
+        call(reading.read_consume, "history")
     )
     stream_history: Callable[
         [Frontend, RangeId, HistoryCursor, Count, ReadFun], HistoryPage | Refusal
-    ] = reading.stream_history
-    read_history: Callable[[Frontend, RangeId, ReadFun], Records | Refusal] = reading.read_history
-    metadata: Callable[[Frontend], Metadata] = ranges.metadata
-    active_range_ids: Callable[[Frontend, TopicName], RangeIds] = ranges.active_range_ids
-    create_topic: Callable[[Frontend, TopicName, int, CommandFun], Commanded] = ranges.create_topic
-    delete_segment: Callable[[Frontend, SegmentId, CommandFun], Commanded] = ranges.delete_segment
-    commit_offset: Callable[[Frontend, Group, TopicName, Positions, CommandFun], Commanded] = (
-        ranges.commit_offset
-    )
-    committed_offsets: Callable[[Frontend, Group, TopicName], Positions] = ranges.committed_offsets
-    bind_topic_policy: Callable[[Frontend, TopicName, PolicyName | None, CommandFun], Commanded] = (
-        ranges.bind_topic_policy
-    )
-    topic_policy_name: Callable[[Frontend, TopicName], PolicyName | NoSuchTopic | None] = (
-        ranges.topic_policy_name
-    )
-    topics_bound_to: Callable[[Frontend, PolicyName], tuple[TopicName, ...]] = (
-        ranges.topics_bound_to
-    )
-    apply_heal: Callable[[Frontend, Iterable[Command], CommandFun], Frontend] = healing.apply_heal
-    apply_heal_reply: Callable[[Frontend, Iterable[Command], CommandFun], Commanded] = (
-        healing.apply_heal_reply
-    )
-    set_brokers: Callable[[Frontend, Iterable[Broker]], Frontend | InvalidArgument] = (
-        placing.set_brokers
-    )
-    set_broker_attributes: Callable[[Frontend, Map[Broker, Attributes]], Frontend] = (
-        placing.set_broker_attributes
-    )
-    domain_violations: Callable[[Frontend], Map[TopicName, Count]] = placing.domain_violations
-    domain_violations_over: Callable[[Frontend, View], Map[TopicName, Count]] = (
-        domain_violations_over
+    ] = call(reading.stream_history, "history")
+    read_history: Callable[[Frontend, RangeId, ReadFun], Records | Refusal] = call(
+        reading.read_history, "history"
     )
 
     # What callers decide
