@@ -2,15 +2,18 @@
 
 A block marked `console` is typed line by line in a folder that has what a clone has, and shows what
 comes back; `...` matches anything. A line "`NAME`:" before another block names the file that this
-block is saved as. Any other block with shell commands names the test that runs it, or has a
-sentence next to it that says that the tests do not run it.
+block is saved as, and "add ... to `NAME`:" a file that it is appended to. Any other block with
+shell commands names the test that runs it, or has a sentence next to it that says that the tests
+do not run it.
 """
 
+import ast
 import os
 import re
 import shutil
 import subprocess
 import sys
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -28,6 +31,7 @@ WORDS_OF_GUIDES = 8_800
 """The guides are meant to have about 8,000 words."""
 
 BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+ADD_TO = re.compile(r"[Aa]dd [^\n]*?to (?:the class `(\w+)` in )?`([\w/.]+)`:\n\n\Z")
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 SHELLS = frozenset({"sh", "bash", "shell", "yaml"})
 """The kinds of block that always hold commands. The manual's YAML is workflows."""
@@ -84,6 +88,17 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
+def append(text: str, file: Path, class_name: str | None) -> None:
+    """Append text to a file, or to the class of that name in it."""
+    lines = file.read_text("utf-8").splitlines(keepends=True)
+    end = len(lines)
+    if class_name:
+        body = ast.parse("".join(lines)).body
+        end = next(each.end_lineno for each in body if getattr(each, "name", "") == class_name)
+        text = textwrap.indent(text, "    ")
+    file.write_text("".join([*lines[:end], "\n", text, *lines[end:]]), "utf-8")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
@@ -93,7 +108,10 @@ def clone(tmp_path: Path) -> Path:
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
-    for name, kind, text in blocks_of(page):
+    for block in BLOCK.finditer(page.read_text("utf-8")):
+        name, kind, text = block.groups()
+        if added := ADD_TO.search(block.string, 0, block.start()):
+            append(text, clone / added[2], added[1])
         if name:
             (clone / name).parent.mkdir(parents=True, exist_ok=True)
             (clone / name).write_text(text, "utf-8")

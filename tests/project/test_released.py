@@ -23,8 +23,8 @@ import yaml
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.scripts import parse_task
-from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.cluster.scripts import kinds_of_acts, parse_task
+from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.support.exits import Exit
@@ -224,7 +224,7 @@ def test_every_released_hole_repair_setting_and_input_keeps_its_name():
         "repairs": REPAIRS,
         "settings of scripts": [each.name for each in fields(Script)],
         "kinds of faults": UNRELIABLE,
-        "kinds of acts": KINDS_OF_ACTS,
+        "kinds of acts": kinds_of_acts(),
         "inputs of the action": action["inputs"],
     }
 

@@ -76,7 +76,7 @@ class Act(NamedTuple):
     phrase: str
     """The regular expression of the script lines that name it."""
     kind: str
-    """One of `KINDS_OF_ACTS`; empty for an act that only scripts and the audit begin."""
+    """The word by which `anytime` and `kinds=` allow it; empty if only scripts begin it."""
     offers: Callable[[Situation], Iterable[str]]
     """Yields the lines with which it can begin in a state. `F` stands for each frontend."""
     is_searched: bool

@@ -11,8 +11,8 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.auditing import audit_lines
-from malachi_model.checker.model.cluster.scripts import acts_of, parse_task
-from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
+from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, parse_task
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Agenda, Doing, Move, Option, Space, State
 from malachi_model.checker.model.cluster.state import Surroundings, Task
@@ -109,7 +109,7 @@ class OpenSpace(Space):
             (name, rule, Guard(self.names[:2], guard))
             for name, rule, guard in steps[: START + bool(start)]
         )
-        self._allowed = [it for kind in script.anytime or KINDS_OF_ACTS for it in acts_of(kind)]
+        self._allowed = [it for kind in script.anytime or kinds_of_acts() for it in acts_of(kind)]
         self._lines: dict[Hashable, tuple[str, ...]] = {}
         self._offered: dict[tuple[Agenda, tuple[str, ...]], tuple[Option, ...]] = {}
         self._audits: dict[Hashable, Audit] = {}

@@ -8,8 +8,9 @@ from itertools import chain
 
 from malachi_model.checker.model.cluster import auditing, consuming, healing, retaining  # noqa: F401 - their acts
 from malachi_model.checker.model.cluster.cluster import ACTS, TASKS, Act
-from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.settings import FIRST_KINDS, Script
 from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.support.wording import unknown
 
 LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
 """The regex for a script line: an act, and its optional modifiers.
@@ -43,6 +44,13 @@ def audit_lines(frontends: Sequence[str]) -> tuple[str, ...]:
 @cache
 def _act_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
     return tuple((name, re.compile(each.phrase)) for name, each in ACTS.items())
+
+
+@cache
+def kinds_of_acts() -> tuple[str, ...]:
+    """Return the kinds that acts declare: `FIRST_KINDS`, and then the others by name."""
+    declared = {each.kind for each in ACTS.values() if each.kind}
+    return (*FIRST_KINDS, *sorted(declared.difference(FIRST_KINDS)))
 
 
 @cache
@@ -107,7 +115,9 @@ def actors_of(script: Script) -> Mapping[str, Tasks]:
 
 
 def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
-    """Yield each invalid line of a script, with the reason."""
+    """Yield each invalid line or unknown kind of act in a script, with the reason."""
+    for kind in (each for each in script.anytime if each not in kinds_of_acts()):
+        yield kind, unknown("kind of act", kind, kinds_of_acts())
     produced: dict[str, str] = {}
     frontends = script.setup.frontends
     acts = (step["what"] for each in script.steps if (step := STEP.fullmatch(each)))

@@ -24,13 +24,13 @@ IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
 
 `stray answers` is left out, since no caller in Malachi passes such answers to the coordinator.
 """
-KINDS_OF_ACTS = (
+FIRST_KINDS = (
     *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
     *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
 )
-"""The kinds of acts that the search may choose freely, such as `produce` or `restart`.
+"""The order of the kinds of acts, on which the run of each seed depends.
 
-Each act names its kind where it is declared.
+A new kind need not be listed: see `scripts.kinds_of_acts`.
 """
 CHOICES = {
     "callers": ("documented", "today"),
@@ -70,7 +70,7 @@ class Script:
     They may begin at any time. If this is not 0, the script is called open.
     """
     anytime: tuple[str, ...] = ()
-    """The kinds of acts that the search may choose; empty for all of `KINDS_OF_ACTS`."""
+    """The kinds of acts that the search may choose; empty for all."""
     callers: str = "documented"
     """Which code calls the frontends: `documented` as specified, or `today` as in Malachi.
 

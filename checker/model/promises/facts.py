@@ -486,7 +486,7 @@ class Checked:
 
 
 Fact = object
-"""One report to the observer: an instance of a class in this module, or a phrase for the trace."""
+"""One report to the observer: a fact of this module, an answer, or a phrase for the trace."""
 
 
 def size_of(records: tuple[Record, ...]) -> int:

@@ -1,7 +1,7 @@
 """Checks the answers that clients got against the invariants of harm: the promises to users."""
 
 from collections.abc import Iterable, Mapping
-from typing import get_args, get_type_hints
+from typing import get_type_hints
 
 from malachi_model.spec.answers import Answer
 from malachi_model.spec.laws import harm
@@ -11,11 +11,15 @@ INVARIANTS: Mapping[str, Judgement] = {
     name: each for name, each in laws_read().items() if each.__module__ == harm.__name__
 }
 """The invariants of harm, by name."""
-JUDGES: Mapping[type, tuple[Judgement, ...]] = {
-    kind: tuple(each for each in INVARIANTS.values() if kind in get_type_hints(each).values())
-    for kind in get_args(Answer)
+ANSWER_TYPES: Mapping[str, type] = {
+    name: next(iter(get_type_hints(each).values())) for name, each in INVARIANTS.items()
 }
-"""For each type of answer that a client can get, the invariants that check it."""
+"""The type of each invariant's one parameter, by the invariant's name."""
+JUDGES: Mapping[type, tuple[Judgement, ...]] = {
+    kind: tuple(INVARIANTS[name] for name, its in ANSWER_TYPES.items() if its is kind)
+    for kind in ANSWER_TYPES.values()
+}
+"""For each type of answer that an invariant takes, the invariants that check it."""
 
 
 def broken_and_met(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:

@@ -20,6 +20,7 @@ from malachi_model.checker.model.promises import (
     requests,
 )
 from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.promises.harm import JUDGES
 from malachi_model.checker.model.promises.notes import (
     OF_EXPOSURE,
     OF_HISTORY,
@@ -106,11 +107,19 @@ def on_phrase(observer: Observation, fact: str) -> None:
     observer.phrases.append(fact)
 
 
+def pass_to_invariants(observer: Observation, answer: Answer) -> None:
+    """Give the invariants an answer that an act has reported itself, and that needs no history."""
+    observer.answers.append(answer)
+
+
 SUBJECTS = (excuses, requests, closing, freshness, records, consumers)
 HANDLERS: Mapping[type, Callable[[Observation, Any], None]] = {
-    [*get_type_hints(function).values()][1]: function
-    for names in (globals(), *map(vars, SUBJECTS))
-    for name, function in names.items()
-    if name.startswith("on_")
+    **dict.fromkeys(JUDGES, pass_to_invariants),
+    **{
+        [*get_type_hints(function).values()][1]: function
+        for names in (globals(), *map(vars, SUBJECTS))
+        for name, function in names.items()
+        if name.startswith("on_")
+    },
 }
-"""The handler for each class of fact."""
+"""The handler for each class of fact or answer."""

@@ -10,8 +10,8 @@ from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.cluster.cluster import ACTS, Act
 from malachi_model.checker.model.cluster.ordered import RunStep
-from malachi_model.checker.model.cluster.scripts import acts_of, parse_task
-from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, parse_task
+from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import about
 from malachi_model.checker.model.cluster.state import TOPIC
 from malachi_model.checker.model.sampling.player import Player
@@ -76,7 +76,7 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
     """Draw the kinds of acts and faults of a run, and their rates."""
     kinds = [kind for kind, weight in USUAL.items() if dice.happens(0.85) for _ in range(weight)]
     choices = [
-        *KINDS_OF_ACTS,
+        *kinds_of_acts(),
         "topic",
         "commit",
         "expire",

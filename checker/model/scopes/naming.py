@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft_mode
 from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
+from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.mechanisms.calling import COMMANDED
 from malachi_model.checker.model.mechanisms.goals import scope_kind
@@ -327,11 +327,18 @@ def _with_script_settings(world: World, settings: str) -> World | None:
             world = replace(world, script=replace(script, acts=int(value)))
         elif script.acts and setting == "kinds=all":
             world = replace(world, script=replace(script, anytime=(), unreliable=IN_OPEN))
-        elif script.acts and name == "kinds" and {*kinds} <= {*KINDS_OF_ACTS}:
+        elif script.acts and name == "kinds" and {*kinds} <= {*known_kinds()}:
             world = replace(world, script=replace(script, anytime=kinds))
         else:
             return None
     return world
+
+
+def known_kinds() -> tuple[str, ...]:
+    """Return the kinds of acts that `kinds=` may name."""
+    from malachi_model.checker.model.cluster.scripts import kinds_of_acts  # noqa: PLC0415 - a list of scopes does not wait for it
+
+    return kinds_of_acts()
 
 
 def has_todays_callers(world: World | None) -> bool:

@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.mechanisms.formatting import (
     format_one_range,
@@ -21,6 +20,7 @@ from malachi_model.checker.model.scopes.naming import (
     RUN,
     entry_of,
     is_scripted,
+    known_kinds,
     mode_of,
     model_of_scope,
     parse_name,
@@ -194,7 +194,7 @@ def _settings_of_script(base: str) -> str:
         " without=NAME after -repaired"
     )
     if scope_named(f"{base}:acts=1") is not None:
-        settings += f", acts=N, kinds=all or some of kinds={'+'.join(KINDS_OF_ACTS)}"
+        settings += f", acts=N, kinds=all or some of kinds={'+'.join(known_kinds())}"
     return f"after {base}: may come {settings}; put commas between them, and N is one digit"
 
 
@@ -207,7 +207,7 @@ def _wrong_setting(base: str, settings: str) -> str:
         if scope_named(f"{base}:{setting}") is not None:
             continue
         word, _, value = setting.partition("=")
-        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": KINDS_OF_ACTS}.get(word, ())
+        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": known_kinds()}.get(word, ())
         if known and (wrong := [each for each in value.split("+") if each not in known]):
             kind = "kind of act" if word == "kinds" else "repair"
             return f"{wrong[0]!r} is no {kind}; "

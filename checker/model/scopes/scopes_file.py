@@ -6,7 +6,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.model.cluster.settings import CHOICES, KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.cluster.settings import CHOICES, UNRELIABLE, Script
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
 from malachi_model.checker.model.scopes.scope_types import Level, Size
@@ -182,7 +182,6 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
 
 
 def _open_script_mistakes(script: Script) -> Iterator[tuple[str, str]]:
-    yield from _unknown_words("kind of act", script.anytime, KINDS_OF_ACTS)
     if script.together or script.last != Script().last:
         yield "acts", "an open script has `first` alone: take out `together` and `last`"
     if script.frontends > MOST_IN_OPEN:

@@ -12,7 +12,8 @@ from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.open_search import ACT
-from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
+from malachi_model.checker.model.cluster.scripts import kinds_of_acts
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES, HARMS
 from malachi_model.checker.model.defects.seeding import world_with
@@ -115,7 +116,7 @@ def test_every_kind_of_act_is_in_some_default_scope():
     kinds = {each.kind for each in ACTS.values() if each.is_searched}
 
     assert {kind for each in OPEN for kind in settings_named(each).script.anytime} == kinds
-    assert kinds == {*KINDS_OF_ACTS} == {each.kind for each in ACTS.values()} - {""}
+    assert kinds == {*kinds_of_acts()} == {each.kind for each in ACTS.values()} - {""}
 
 
 def orders_in(name):

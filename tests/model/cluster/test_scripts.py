@@ -67,6 +67,11 @@ def test_a_mistake_is_one_line_with_its_place(built, line, golden):
     assert error_line(raised.value) == (str(raised.value), Exit.USAGE)
 
 
+def test_an_unknown_kind_of_act_is_refused_with_its_place(built):
+    with pytest.raises(DataFileError, match=r"scopes\.toml:4.*'rol'.*roll"):
+        built(f'{HEAD}anytime = ["rol"]\nacts = 1\n')
+
+
 def test_blanks_line_ends_and_a_byte_order_mark_change_nothing(built):
     text = HEAD + 'together = [["f1 rolls"]]\nlast = ["the audit"]\n'
     other = "\ufeff" + text.replace(" ", "  ").replace("\n", "\r\n")
