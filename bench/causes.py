@@ -11,7 +11,7 @@ from datetime import date
 from pathlib import Path
 
 from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.diagnosis import diagnose
+from malachi_model.checker.conform.diagnosis import find_shared_defects
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, PLAYED_AS, FaultyBroker
 from malachi_model.checker.conform.known_failures import (
     compare_with_known,
@@ -49,7 +49,7 @@ def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
 def first_clause(results: Sequence[ScenarioResult]) -> str:
     """Return the clause of the first cause in the report."""
     weighed = [compare_with_known(each, {}, TODAY) for each in results]
-    return group_by_cause(weighed, diagnose(results, "L3"))[0].clause
+    return group_by_cause(weighed, find_shared_defects(results, "L3"))[0].clause
 
 
 def passes(first: Sequence[ScenarioResult], second: Sequence[ScenarioResult]) -> bool:

@@ -12,7 +12,7 @@ from malachi_model.checker.support.wording import DataFileError
 
 
 def main() -> None:
-    """Serve the harness's messages until it sends `bye`."""
+    """Serve the reference or a defective broker, as the options say, until `bye` arrives."""
     parser = argparse.ArgumentParser(prog="python -m malachi_model.checker.conform")
     parser.add_argument("--tcp", action="store_true")
     parser.add_argument("--wrong", metavar="DEFECT")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.mismatches import CallMismatch, first_path
+from malachi_model.checker.conform.mismatches import CallMismatch, first_diff_path
 from malachi_model.checker.model.calls.calls import Arguments
 from malachi_model.checker.model.calls.environment import CommandEffect
 from malachi_model.checker.support.differences import ABSENT
@@ -36,7 +36,7 @@ class MismatchContext(NamedTuple):
     came: Any
 
     @property
-    def listed(self) -> Metadata:
+    def metadata(self) -> Metadata:
         """The metadata in the frontend's view before the call, with all vnodes merged."""
         return vnodes.merged(self.before.view)
 
@@ -60,13 +60,13 @@ def with_specific_clause(
         return finding
     whole = next(iter(finding.allowed), ABSENT), finding.observed
     due, came = next(((each.before, each.after) for each in finding.places), whole)
-    it = MismatchContext(finding, before, args, reply, first_path(finding.places), due, came)
+    it = MismatchContext(finding, before, args, reply, first_diff_path(finding.places), due, came)
     rules = (*_general_clauses(it), *(BY_CALL[finding.op](it) if finding.op in BY_CALL else ()))
     return replace(finding, clause=rules[0], clause_of_place=finding.clause) if rules else finding
 
 
 def _general_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that a mismatch in any call may break."""
+    """Yield ROL-3 for a seal from a call that must not seal, and RNG-12 for wrong parents."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
     if is_seal and it.finding.op not in sealing:
@@ -76,7 +76,7 @@ def _general_clauses(it: MismatchContext) -> Clauses:
 
 
 def _produce_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that explain a mismatch in a produce."""
+    """Yield the ids of the clauses that a mismatch in a produce may break, the best first."""
     options = it.before.options
     if it.place == "effect.command.replica_set" and isinstance(it.finding.observed, CommandEffect):
         chosen = getattr(it.finding.observed.command, "replica_set", ())
@@ -95,16 +95,16 @@ def _produce_clauses(it: MismatchContext) -> Clauses:
 
 
 def _adopt_clauses(it: MismatchContext) -> Clauses:
-    """Yield PRD-24 if the call's segment is not the frontend's head."""
+    """Yield PRD-24 if `adopt_offsets` names a segment that the frontend does not append to."""
     head = it.before.heads.get(it.args["range"])
     if head is None or head.id != it.args["segment"]:
         yield "PRD-24"
 
 
 def _seal_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that explain a mismatch in recording a seal or a fence."""
+    """Yield the ids of the clauses that a wrong `record_seal` or `record_fence` may break."""
     roll = it.args["roll"]
-    segment = it.listed.segments.get(roll.segment_id)
+    segment = it.metadata.segments.get(roll.segment_id)
     if it.place == "effect.command.length":
         is_from_a_start = it.came == it.args["end_offset"] - roll.start_offset
         yield "ROL-9" if is_from_a_start else "ROL-3"
@@ -120,7 +120,7 @@ def _seal_clauses(it: MismatchContext) -> Clauses:
 
 
 def _forget_clauses(it: MismatchContext) -> Clauses:
-    """Yield ROL-7 if the sealed segment is neither the head nor being rolled."""
+    """Yield ROL-7 if `forget_sealed` names a segment that is neither the head nor being rolled."""
     range_id, segment_id = it.args["range"], it.args["segment"]
     head, roll = it.before.heads.get(range_id), it.before.rolling.get(range_id)
     if segment_id not in {head and head.id, roll and roll.segment_id}:
@@ -128,8 +128,8 @@ def _forget_clauses(it: MismatchContext) -> Clauses:
 
 
 def _active_roll_clauses(it: MismatchContext) -> Clauses:
-    """Yield ROL-23 if the view lists an active segment in the range."""
-    if active_segment(it.listed, it.args["range"]) is not None:
+    """Yield ROL-23 if the range given to `active_roll` has an active segment in the view."""
+    if active_segment(it.metadata, it.args["range"]) is not None:
         yield "ROL-23"
 
 
@@ -142,7 +142,7 @@ def _request_rolls_clauses(it: MismatchContext) -> Clauses:
 
 
 def _stale_head_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that explain a mismatch in dropping stale heads."""
+    """Yield the ids of the clauses that a wrong `drop_stale_active_segments` may break."""
     if it.place.startswith(("state.heads", "state.offsets")):
         if any(rolling.is_sealed(it.before, head.id) for head in it.before.heads.values()):
             yield "RFR-12"
@@ -169,18 +169,18 @@ def _replay_clauses(it: MismatchContext) -> Clauses:
 
 
 def _unrecovered_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clause that explains a wrong set of unrecovered ranges."""
+    """Yield RFR-22 if a range is wrongly not marked as unrecovered, RFR-23 if wrongly marked."""
     if it.place == "state.unrecovered":
         yield "RFR-22" if it.came is ABSENT else "RFR-23"
 
 
 def _read_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that explain a mismatch in a read."""
+    """Yield the ids of the clauses that a mismatch in a read may break, the best first."""
     page, most = it.finding.observed, it.args.get("max")
     records = getattr(page, "records", ())
     if most is not None and len(records) > most:
         yield "RDG-9"
-    own = it.listed.ranges.get(it.args["range"])
+    own = it.metadata.ranges.get(it.args["range"])
     sources = (*(own.parents if own else ()), it.args["range"])
     if isinstance(it.came, Record) and it.due is ABSENT:
         yield from _past_edge_clauses(it, sources, it.came.offset or 0)
@@ -204,7 +204,7 @@ def _cursor_or_start(cursor: object) -> Cursor:
 
 def _listed_segments(it: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:
     """Return the segments that the frontend's view lists for these ranges."""
-    return [segment for each in sources for _, segment in segments_of(it.listed, each)]
+    return [segment for each in sources for _, segment in segments_of(it.metadata, each)]
 
 
 def _past_edge_clauses(it: MismatchContext, sources: tuple[RangeId, ...], offset: int) -> Clauses:

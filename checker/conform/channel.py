@@ -27,7 +27,7 @@ class ExpectedMessage:
         """A function that prepares later checks while the harness waits for the adapter."""
 
     def line(self) -> bytes:
-        """The message as the harness would encode it."""
+        """Encode the expected message as a line of JSON."""
         return to_json_line(self.message)
 
 
@@ -173,6 +173,6 @@ class RecordingChannel:
         return answered
 
 
-def transcript(lines: Iterable[Line]) -> bytes:
-    """Return recorded messages as the content of a transcript file."""
+def format_transcript(lines: Iterable[Line]) -> bytes:
+    """Format recorded messages for a transcript file: one line each, with sender and JSON."""
     return b"".join(who.encode() + b" " + to_json_line(message) for who, message in lines)

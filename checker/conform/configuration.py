@@ -41,7 +41,7 @@ class AdapterSpec:
     repairs: tuple[str, ...] = ()
     """The repairs that the reference runs with, if the reference itself is being tested."""
 
-    def connect(self, limits: Limits) -> Connect:
+    def connector(self, limits: Limits) -> Connect:
         """Return a function that starts the adapter or connects to it. Raises CommandError.
 
         Exactly one of a program, an address and the reference must be named.
@@ -54,13 +54,13 @@ class AdapterSpec:
             adapter = reference_adapter(repairs=self.repairs)
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
-            return partial(connect, *host_and_port(self.address), limits)
+            return partial(connect, *parse_address(self.address), limits)
         start = start_over_tcp if self.tcp else start_over_pipes
         return partial(start, self.argv, limits, self.folder)
 
-    def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
+    def new_bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
-        return Bench(self.connect(limits), limits, keep_lines=keep_lines)
+        return Bench(self.connector(limits), limits, keep_lines=keep_lines)
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -99,7 +99,7 @@ def is_file(path: Path) -> bool:
         return False
 
 
-def host_and_port(address: str) -> tuple[str, int]:
+def parse_address(address: str) -> tuple[str, int]:
     """Split an address such as `127.0.0.1:7000` into host and port. Raises CommandError."""
     host, _, port = address.rpartition(":")
     if not host or not PORT.fullmatch(port) or int(port) >= 2**16:
@@ -177,7 +177,7 @@ def read_configuration(path: Path) -> dict[str, Any]:
             raise CommandError(f"{path}: {said}")
         option, kind = KEYS[key]
         value: Any = [given] if kind is list and is_one_item(option, given) else given
-        if wrong := value_problem(option, kind, value):
+        if wrong := unmet_requirement(option, kind, value):
             example = f", such as {EXAMPLES[key]}" if kind is list else ""
             raise CommandError(f"{path}: {key} is {given!r:.200}, and has to be {wrong}{example}")
         if option in PATHS:
@@ -198,7 +198,7 @@ def is_one_item(option: str, value: object) -> bool:
     return isinstance(value, str) and not (option == "argv" and " " in value)
 
 
-def value_problem(option: str, kind: type, value: object) -> str:
+def unmet_requirement(option: str, kind: type, value: object) -> str:
     """Describe what an option's value must be; return an empty string if it is valid."""
     is_text = not isinstance(value, list) or all(isinstance(each, str) for each in value)
     if type(value) is not kind or not is_text:

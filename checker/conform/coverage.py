@@ -42,8 +42,8 @@ class SuiteCoverage:
             yield f"  missing: {line.removesuffix(',')}"
 
 
-def coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
-    """Play scenarios against the reference, and return the coverage of each kind of item."""
+def measure_coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
+    """Play scenarios on the reference; return the clauses, calls, errors and answers covered."""
     played = tuple(scenarios)
     cited = frozenset(clause for scenario in played for clause in scenario.clauses)
     ops = frozenset(op for scenario in played for op in scenario.ops)
@@ -51,16 +51,16 @@ def coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
         name for scenario in played for name in answer_names(exchanged_messages(scenario))
     )
     wanted = (
-        *(f"command {tag}" for tag in tags_of("CommandReply")),
+        *(f"command {tag}" for tag in schema_tags("CommandReply")),
         *(f"view {tag}" for tag in ("keep", "apply", "set")),
-        *(f"replicate {tag}" for tag in tags_of("ReplicateReply")),
-        *(f"read {tag}" for tag in tags_of("ReadReply")),
+        *(f"replicate {tag}" for tag in schema_tags("ReplicateReply")),
+        *(f"read {tag}" for tag in schema_tags("ReadReply")),
         *("policy none", "policy some"),
     )
     return (
         SuiteCoverage("clauses", tuple(each.id for each in clauses()), cited),
         SuiteCoverage("functions", tuple(OPERATIONS), ops),
-        SuiteCoverage("errors", tags_of("Refusal"), seen),
+        SuiteCoverage("errors", schema_tags("Refusal"), seen),
         SuiteCoverage("answers of effects", wanted, seen),
     )
 
@@ -73,7 +73,7 @@ def exchanged_messages(scenario: Scenario) -> Iterator[Message]:
         yield message
 
 
-def tags_of(name: str) -> tuple[str, ...]:
+def schema_tags(name: str) -> tuple[str, ...]:
     """Return the tags of a variant type in the published schema."""
     definition: Any = BOOK[name]
     return tuple(each["properties"]["tag"]["const"] for each in definition["oneOf"])

@@ -31,8 +31,8 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 """For each failure cause, the shortest run that shows it."""
 
 
-def diagnose(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
-    """Map failure causes to seeded defects that fail alike; only for 2 to `MOST` causes.
+def find_shared_defects(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
+    """Map failure causes to the seeded defects that reproduce them, given 2 to `MOST` causes.
 
     The defect that explains the most causes is chosen first. A defect that explains only one cause
     is left out, because it adds no information.

@@ -20,8 +20,8 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
-from malachi_model.checker.conform.logged_views import log_of
-from malachi_model.checker.conform.messages import Capabilities, Welcome, load
+from malachi_model.checker.conform.logged_views import command_log
+from malachi_model.checker.conform.messages import Capabilities, Welcome, load_message
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import loaded_frontend
@@ -77,16 +77,16 @@ class Transition:
     @property
     def name(self) -> str:
         """A hash that identifies this transition."""
-        return digest(str(self))
+        return short_hash(str(self))
 
 
-def digest(text: str) -> str:
+def short_hash(text: str) -> str:
     """Return the first twelve hexadecimal digits of a string's SHA-256 hash."""
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
 def view_change(held: View, command: Command, after: View) -> Coming:
-    """Return how a command changed a view: not at all, by being applied, or by a new view."""
+    """Return how a command changed the view `held`: `keep`, `apply`, or the `Installed` view."""
     if after == held:
         return "keep"
     return "apply" if vnodes.command(held, command, NOW)[0] == after else Installed(after)
@@ -144,7 +144,7 @@ def collect_calls(scope: str) -> ScopeCalls:
 
     search(naming.model_named(scope, observed_rules(naming.rules_of(scope), note_event)))
     lines = "\n".join(sorted(map(str, found)))
-    return ScopeCalls(scope, tuple(found), digest(lines), Map(policies))
+    return ScopeCalls(scope, tuple(found), short_hash(lines), Map(policies))
 
 
 EDGES = "edges"
@@ -153,7 +153,7 @@ EDGES = "edges"
 
 def encode_transition(one: Transition) -> dict[str, Any]:
     """Encode a transition as a JSON object for `edges.jsonl`."""
-    told = load(0, "", one.before)
+    told = load_message(0, "", one.before)
     answers = [environment.CommandAnswer(each.reply, each.view) for each in one.heard]
     return {
         "op": one.op,
@@ -212,7 +212,7 @@ class Exhaustive:
 
     @property
     def covered(self) -> int:
-        """The number of transitions that can be tested."""
+        """The number of the scope's recorded calls that can be tested on this adapter."""
         return self.total - len(self.left_out)
 
     @property
@@ -222,7 +222,7 @@ class Exhaustive:
 
     @property
     def unsupported(self) -> int:
-        """The number of transitions that need a call that the adapter does not have."""
+        """The number of recorded calls left out because the adapter lacks a function."""
         return sum(each.reason.startswith(LACKS) for each in self.left_out)
 
     def line(self) -> str:
@@ -262,12 +262,12 @@ Ways = Mapping[Frontend, tuple[Transition, ...]]
 
 
 def paths_from_open(found: ScopeCalls) -> Ways:
-    """Return the shortest path from a newly opened broker to each reachable state."""
+    """Map each reachable frontend state to the fewest calls that lead to it after `open`."""
     leaving: dict[Frontend, list[Transition]] = {}
     for one in found.transitions:
         leaving.setdefault(one.before, []).append(one)
     ways: dict[Frontend, tuple[Transition, ...]] = {
-        front: () for front in leaving if front == as_opened(front)
+        front: () for front in leaving if front == freshly_opened(front)
     }
     reached = list(ways)
     for front in reached:  # it grows meanwhile
@@ -278,7 +278,7 @@ def paths_from_open(found: ScopeCalls) -> Ways:
     return ways
 
 
-def as_opened(front: Frontend) -> Frontend:
+def freshly_opened(front: Frontend) -> Frontend:
     """Return a newly opened frontend with the options and the view of `front`.
 
     It has an empty journal if `front` has a journal.
@@ -290,7 +290,7 @@ def as_opened(front: Frontend) -> Frontend:
 def why_untestable(
     one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: Ways
 ) -> str:
-    """Return why a transition cannot be tested with an adapter, or an empty string."""
+    """Return why a recorded call cannot be tested on an adapter; empty if it can."""
     can = welcome.capabilities
     ops = (
         required_calls(one)
@@ -305,9 +305,9 @@ def why_untestable(
 
 
 def why_unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
-    """Return why an adapter cannot reach a transition's start state, or an empty string."""
+    """Return why an adapter cannot be put in a recorded call's start state; empty if it can."""
     behind = () if can.load else calls_leading_to(one, ways)
-    if can.view == "log" and None in map(log_of, required_views((*behind, one))):
+    if can.view == "log" and None in map(command_log, required_views((*behind, one))):
         return "the adapter takes views as logs, and no commands lead to this one"
     if can.position == "oracle" and len(one.before.view.ring) != 1:
         return "topics are routed by another hash there"
@@ -332,7 +332,7 @@ def required_views(several: Iterable[Transition]) -> Iterator[View]:
 
 
 def required_calls(one: Transition) -> set[str]:
-    """Return the names of the calls that an adapter must support to replay a transition."""
+    """Return the names of the calls that an adapter must support to replay a recorded call."""
     front = one.before
     behind = {"journal": front.journal is not None, "unrecovered": bool(front.unrecovered)}
     return {one.op, *(op for op, is_needed in behind.items() if is_needed)}
@@ -354,7 +354,7 @@ def scenarios_for_state(
     for number, one in enumerate(several, 1):
         begun = (before[0] if before else one).before
         steps = (*opening_calls(begun), *map(call_step, (*before, one)))
-        log = log_of(begun.view)
+        log = command_log(begun.view)
         told = () if log is None else log.commands
         there = environment.with_plane_history(world, begun.view, told)
         yield Scenario(f"{name}-{number}", there, steps, (), about)
@@ -386,7 +386,7 @@ def call_step(one: Transition) -> BrokerCall:
 
 
 def opening_calls(front: Frontend) -> Iterator[BrokerCall]:
-    """Yield the calls that open a broker with a frontend's options and journal setting."""
+    """Yield an `open` call with a frontend's options, then `journal` if it keeps a journal."""
     args = plain_options(front.options) | {"view": ViewOf()}
     yield BrokerCall(BROKER, "open", args)
     if front.journal is not None:

@@ -208,7 +208,7 @@ def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
 def run_with_defect(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run a call after `take` has put the defect `fault` into its effects."""
+    """Execute the call `run` on effects that the wrapper `take` has given the defect `fault`."""
     return run(front, args, take(fault, effects))
 
 
@@ -220,7 +220,7 @@ def stall_before_empty(call: Run) -> Run:
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Read, but return nothing in a gap before an empty segment."""
-        at = read_start(front, args)
+        at = read_start_position(front, args)
         if at is None or not is_before_empty(front, *at):
             return call(front, args, effects)
         if "cursor" not in args:
@@ -230,7 +230,7 @@ def stall_before_empty(call: Run) -> Run:
     return run
 
 
-def read_start(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
+def read_start_position(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
     """Return the range (maybe an ancestor) and offset where a read starts; None past the last."""
     if "offset" in args:
         return args["range"], args["offset"]
@@ -280,8 +280,8 @@ def crash_without_replicas(call: Run) -> Run:
     return run
 
 
-def as_documented(call: Run) -> Run:
-    """Return the call unchanged, so that it keeps the hole of the documented protocol."""
+def unchanged_call(call: Run) -> Run:
+    """Return the call as it is: the bug of such a broker is a hole in the documented protocol."""
     return call
 
 
@@ -294,7 +294,7 @@ def broker_with_bug(
     hole: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
-    """Build a defective broker in which `mistake` wraps each of the calls `ops` with a bug."""
+    """Build a defective broker by passing each of the calls `ops` through the wrapper `mistake`."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
     return FaultyBroker(name, title, calls, hole, sentence)
 
@@ -344,8 +344,8 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         stall_before_empty,
         sentence="A reader in a hole stays there for ever when the next segment is empty",
     ),
-    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, as_documented, hole="F49"),
-    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, as_documented, hole="F6"),
+    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, unchanged_call, hole="F49"),
+    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, unchanged_call, hole="F6"),
     broker_with_bug(
         "P5",
         "UNKNOWN-LOSS-UNSAID",
@@ -360,7 +360,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         crash_without_replicas,
         sentence="A segment without replicas makes the call crash",
     ),
-    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
+    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, hole="F23"),
 )
 ACCEPTED = (broker_with_defect("D37"),)
 """Defective brokers that pass the tests, because Malachi's document permits their defect (F53)."""

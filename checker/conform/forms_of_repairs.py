@@ -42,7 +42,7 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Run `inner`, the call `op`; keep its commands' view updates even if it fails."""
+    """[REP-1] Run the call `op` by `inner`; keep the views its commands got, even if it fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
 
@@ -182,7 +182,7 @@ def ignore_refusals(inner: Function, front: Frontend, *given: object) -> object:
 def _produce_in_range(
     produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
 ) -> tuple[Frontend, Any]:
-    """Produce to one range after `_reset_to_edge`. `funs` are the command and policy callbacks.
+    """Produce to one range, after moving its next offset to the end of its closed segments.
 
     The call may see an altered view, but its commands are sent with the frontend's real view.
     """
@@ -232,7 +232,7 @@ def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
 
 
 def clamp_durable_ends(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Run `inner`, the call `op`; then cap each range's `durable` end at its next offset."""
+    """Run the call `op` by `inner`; then cap each range's acknowledged end at its next offset."""
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}

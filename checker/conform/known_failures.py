@@ -55,11 +55,11 @@ class KnownFailure:
     scenarios: frozenset[str] | None = None
     """The non-random scenarios in which this failure is expected; None tolerates it in all."""
 
-    def covers(self, scenario: str) -> bool:
+    def is_tolerated_in(self, scenario: str) -> bool:
         """Return whether this known failure is tolerated in the scenario with the given id."""
         return self.scenarios is None or scenario in self.scenarios or scenario.startswith(WALK)
 
-    def expects(self, scenario: Scenario) -> bool:
+    def must_occur_in(self, scenario: Scenario) -> bool:
         """Return whether this known failure must occur in a scenario."""
         if self.scenarios is None:
             return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
@@ -165,7 +165,7 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
         )
 
 
-def entry_for(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
+def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
     """Return the known failure that has the same cause as a mismatch, or None.
 
     An entry without `scenarios` also matches if it names the general clause for the wrong field
@@ -173,7 +173,7 @@ def entry_for(finding: CallMismatch, known: KnownFailures) -> KnownFailure | Non
     """
     if finding.key in known:
         return known[finding.key]
-    older = (known.get(each) for each in (finding.key_by_place, *sorted(finding.near)))
+    older = (known.get(each) for each in (finding.general_key, *sorted(finding.near)))
     return next((each for each in older if each is not None and each.scenarios is None), None)
 
 
@@ -217,7 +217,7 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
     Also complain if a cause that is listed for this scenario no longer occurs.
     """
-    entries = [(each, entry_for(each.finding, known)) for each in result.failures]
+    entries = [(each, matching_entry(each.finding, known)) for each in result.failures]
     found = [entry for _, entry in entries if entry is not None]
     first = next(iter(found), None)
     unknown = tuple(each for each, entry in entries if entry is None)
@@ -225,12 +225,12 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
         outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
         return CheckedResult(result, first, outcome, unknown)
     for each, entry in entries:
-        if entry is not None and not entry.covers(result.scenario.id):
+        if entry is not None and not entry.is_tolerated_in(result.scenario.id):
             return CheckedResult(result, entry, ELSEWHERE, (each,))
         if entry is not None and today > entry.until:
             return CheckedResult(result, entry, expiry_message(entry), (each,))
     for entry in known.values():
-        if entry.expects(result.scenario) and entry not in found:
+        if entry.must_occur_in(result.scenario) and entry not in found:
             said = f"no longer shows {entry.signature}, a known failure"
             return CheckedResult(result, entry, PASSES if result.outcome == "pass" else said)
     return CheckedResult(result, first)
@@ -287,7 +287,7 @@ def known_failures_toml(
         said = summarise(found[0].failure.finding) if mistake is None else mistake.text
         count = counted(len(frozenset().union(*(each.shown_by for each in found))), "scenario")
         lines.append(f"\n# {printable(f'{said} ({count})')}\n{entry_toml(first, others)}")
-    rest = filter(None, (without_played(each, played) for each in left.values()))
+    rest = filter(None, (without_played_scenarios(each, played) for each in left.values()))
     return "".join([*lines, *(f"\n{entry_toml(each)}" for each in rest)])
 
 
@@ -305,14 +305,14 @@ def build_entry(
     """
     reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
     until = today + timedelta(DAYS) if shared is None else shared.until
-    kept = old and without_played(old, played)
+    kept = old and without_played_scenarios(old, played)
     names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
     fixed = frozenset(each for each in names if not each.startswith(WALK))
     clause, signature, rule = found.key
     return KnownFailure(found.name, signature, reason, issue, until, clause, rule, fixed)
 
 
-def without_played(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
+def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
     """Return a known failure without the scenarios that were played; None if none remain."""
     if entry.scenarios is None:
         return None if entry.id in played else entry
@@ -342,14 +342,14 @@ def group_by_defect(
     In each group, non-random scenarios come first, and shorter runs before longer ones.
     """
     by_mistake: dict[object, list[FoundCause]] = {}
-    for each in found_causes(results):
+    for each in distinct_causes(results):
         by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
     for several in by_mistake.values():
         several.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
     return by_mistake.values()
 
 
-def found_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
+def distinct_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     """Yield each failure cause with its shortest failing run, preferring non-random scenarios."""
     shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
@@ -368,7 +368,7 @@ def earlier_entry(found: FoundCause, lists: KnownFailures) -> KnownFailure | Non
     """
     alone = lists.get(found.name)
     is_this = alone is not None and alone.signature == found.key.signature
-    return entry_for(found.failure.finding, lists) or (alone if is_this else None)
+    return matching_entry(found.failure.finding, lists) or (alone if is_this else None)
 
 
 def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:

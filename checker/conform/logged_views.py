@@ -13,11 +13,11 @@ from malachi_model.spec.vocabulary import ByteSize, Millis, RangeId, Segment, Se
 Timed = tuple[Command, Millis | None]
 """A command with the clock time at which it is applied."""
 KEPT = 4096
-"""The maximum number of views for which `log_of` caches its result."""
+"""The maximum number of views for which `command_log` caches its result."""
 
 
 @lru_cache(KEPT)
-def log_of(view: View) -> LoggedView | None:
+def command_log(view: View) -> LoggedView | None:
     """Return a command log that produces a view, or None if no such log is found."""
     log = LoggedView(view.ring, tuple(metadata_commands(merged(view))))
     return log if as_view(log) == view else None

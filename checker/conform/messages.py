@@ -91,7 +91,7 @@ class Welcome:
     token: str = ""
 
 
-def hello(limits: Limits) -> Message:
+def hello_message(limits: Limits) -> Message:
     """Return the `hello` message with which the harness opens the conversation."""
     said: Message = {name: getattr(limits, name) for name in TOLD}
     return {
@@ -107,7 +107,7 @@ TOLD = ("turn_ms", "line_bytes", "nesting", "effects")
 """The limits that are sent to the adapter in `hello`."""
 
 
-def call(
+def call_message(
     number: int, broker: str, op: str, args: dict[str, Term], now: int, *, show: bool = False
 ) -> Message:
     """Return a `call` message; with `show`, it asks for the broker's state in the reply."""
@@ -118,28 +118,30 @@ def call(
     return said
 
 
-def effect(number: int, call: Term, kind: Kind, value: Effect) -> Message:
+def effect_message(number: int, call: Term, kind: Kind, value: Effect) -> Message:
     """Return the message by which an adapter requests an effect, such as a command or a read."""
     args = EFFECTS[kind].encode(value)
     return {"type": "effect", "id": number, "call": call, "kind": kind, "args": args}
 
 
-def reply(number: int, value: Term) -> Message:
+def reply_message(number: int, value: Term) -> Message:
     """Return the message by which an adapter replies to a call."""
     return {"type": "reply", "id": number, "value": value}
 
 
-def answer(number: Term, value: Term) -> Message:
+def answer_message(number: Term, value: Term) -> Message:
     """Return the message by which the harness answers an adapter's request, such as a read."""
     return {"type": "answer", "id": number, "value": value}
 
 
-def snapshot(number: int, broker: str) -> Message:
+def snapshot_message(number: int, broker: str) -> Message:
     """Return the message that asks for the state of a broker."""
     return {"type": "snapshot", "id": number, "broker": broker}
 
 
-def load(number: int, broker: str, front: Frontend, log: LoggedView | None = None) -> Message:
+def load_message(
+    number: int, broker: str, front: Frontend, log: LoggedView | None = None
+) -> Message:
     """Return the message that puts a broker into a state, with the view's `log` if it is given."""
     told = {} if log is None else {"view": view.encode(log)}
     return {
@@ -153,12 +155,12 @@ def load(number: int, broker: str, front: Frontend, log: LoggedView | None = Non
     }
 
 
-def fork(number: int, broker: str, source: str) -> Message:
+def fork_message(number: int, broker: str, source: str) -> Message:
     """Return the message that makes `broker` a copy of the broker `source`."""
     return {"type": "fork", "id": number, "broker": broker, "from": source}
 
 
-def reset(number: int) -> Message:
+def reset_message(number: int) -> Message:
     """Return the message that tells the adapter to discard all brokers."""
     return {"type": "reset", "id": number}
 
@@ -224,7 +226,7 @@ CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
 
 
 def type_of(message: Message) -> str:
-    """Return the `type` field of a message."""
+    """Return the `type` field of a message. Raises MalformedError if it is not a string."""
     return text(message.get("type"), "type")
 
 
@@ -251,7 +253,7 @@ def read_welcome(message: Message) -> Welcome:
 
 
 def read_capabilities(terms: dict[str, Term]) -> Capabilities:
-    """Decode the capabilities in a `welcome` message."""
+    """Decode a welcome's `capabilities`. Raises MalformedError for an unknown or invalid one."""
     found: dict[str, Any] = {}
     for name, term in terms.items():
         path = f"capabilities.{name}"
@@ -280,7 +282,7 @@ FETCHED = wire_codecs.optional_of(view)
 
 
 def is_fetch(message: Message) -> bool:
-    """Return whether a message asks for a topic's current metadata. Raises MalformedError."""
+    """Return whether a message asks for a topic's metadata; raise if it does so in a wrong form."""
     if message.get("kind") != FETCH or message.get("type") != "effect":
         return False
     check_fields(message, "id", "call", "kind", "args")
@@ -294,7 +296,7 @@ def answer_fetch(message: Message, world: Backend, *, is_logged: bool) -> Messag
     The answer is None in the mode `memory`, which has no shared log.
     """
     listed = world.as_log if is_logged else world.authority
-    return answer(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
+    return answer_message(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
 
 
 def protocol_schema() -> Schema:

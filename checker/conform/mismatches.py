@@ -104,7 +104,7 @@ class CallMismatch:
         return CauseKey(self.clause, self.signature, self.cause.rule)
 
     @property
-    def key_by_place(self) -> CauseKey:
+    def general_key(self) -> CauseKey:
         """The same as `key`, but with the general clause for the call and the wrong field.
 
         Known failures that list no `scenarios` may use this key.
@@ -112,18 +112,20 @@ class CallMismatch:
         return self.key._replace(clause=self.clause_of_place or self.clause)
 
     @property
-    def raised(self) -> str:
+    def crash_kind(self) -> str:
         """The kind of the broker's crash, without its message; empty if it did not crash."""
         return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
 
     @property
     def signature(self) -> str:
         """The outcome, call and wrong field as one string, equal for similar mismatches."""
-        return " ".join(part for part in (self.outcome, self.op, first_path(self.places)) if part)
+        return " ".join(
+            part for part in (self.outcome, self.op, first_diff_path(self.places)) if part
+        )
 
     @property
     def cause(self) -> FailureCause:
-        """The `FailureCause` by which this mismatch is grouped with others."""
+        """The clause, call, field and kind of difference, by which mismatches are grouped."""
         if self.places:
             due, came = self.places[0].before, self.places[0].after
         else:
@@ -133,7 +135,7 @@ class CallMismatch:
         if got == expected:
             got = f"another {got}"
         rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
-        return FailureCause(self.clause, self.op, first_path(self.places), rule)
+        return FailureCause(self.clause, self.op, first_diff_path(self.places), rule)
 
     def lines(self) -> Iterator[str]:
         """Yield the full description of the mismatch, line by line."""
@@ -194,7 +196,7 @@ def format_value(value: object) -> str:
     return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else format_scalar(one))
 
 
-def first_path(places: tuple[PathChange, ...]) -> str:
+def first_diff_path(places: tuple[PathChange, ...]) -> str:
     """Return the path of the first difference, without the indexes in brackets."""
     if not places:
         return ""
@@ -267,7 +269,7 @@ def clause_of_reply(op: str, path: str) -> str:
 
 
 @cache
-def refused_by(op: str, name: str) -> str:
+def clause_naming_error(op: str, name: str) -> str:
     """Return the id of the first clause that mentions this call and this error; empty if none."""
     clause_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
     return next(clause_ids, "")
@@ -280,11 +282,11 @@ def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
     clause.
     """
     names = (each.name for each in replies if isinstance(each, Refusal))
-    return next((found for name in names if (found := refused_by(op, name))), "")
+    return next((found for name in names if (found := clause_naming_error(op, name))), "")
 
 
 def clause_of_effect(op: str, allowed: object, path: str) -> str:
-    """Return the id of the clause that a wrong or unexpected effect violates."""
+    """Return the id of the clause that is broken if the request `allowed` was not sent as due."""
     match allowed:
         case environment.CommandEffect(command):
             return broken_clauses.SENT.get(command.tag, clause_of_call(op))

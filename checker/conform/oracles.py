@@ -56,11 +56,11 @@ class Oracles:
         """The key positions and broker rankings that the current call depends on, in order."""
         self._ways: Memoized[tuple[ways.Behaviour, tuple[Question, ...]]] = Memoized(self._predict)
 
-    def begin(self) -> None:
+    def begin_run(self) -> None:
         """Start a new run: each hash result is requested from the adapter again."""
         self._asked.clear()
 
-    def foresee(self, asked: ways.CallInput, front: Frontend, world: Backend) -> ways.Behaviour:
+    def predict(self, asked: ways.CallInput, front: Frontend, world: Backend) -> ways.Behaviour:
         """Run a call on the reference, using the adapter's hash results instead of `phash2`.
 
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
@@ -68,7 +68,7 @@ class Oracles:
         """
         found, needed = self._ways(*asked, front, world)
         if self.ask is not None and any(self._refresh_answer(question) for question in needed):
-            return self.foresee(asked, front, world)
+            return self.predict(asked, front, world)
         return found
 
     def _predict(self, *parts: Any) -> tuple[ways.Behaviour, tuple[Question, ...]]:  # noqa: ANN401 # of a call
@@ -88,7 +88,7 @@ class Oracles:
         return found
 
     def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
-        """Return a hash result, and note that this call needs it. Raises UnaskedError."""
+        """Return the adapter's key position or broker ranking, and note that it was needed."""
         self._needed[question] = None
         self._refresh_answer(question)
         if question not in self._known:
@@ -138,8 +138,8 @@ class OracleAnswers:
         self._is_asked = "oracle" in {capabilities.position, capabilities.placement}
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
-    def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Begin a run on these brokers; return what makes the reference hash like the adapter.
+    def begin_run(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
+        """Begin a run on these storage brokers; return three objects that hash like the adapter.
 
         That is the cache of the adapter's answers, an unopened frontend that uses it, and the
         function that predicts a call.
@@ -150,5 +150,5 @@ class OracleAnswers:
             oracles = Oracles(universe)
             self._known[universe] = oracles, blank_frontend(self._capabilities, oracles)
         oracles, blank = self._known[universe]
-        oracles.begin()
-        return oracles, blank, oracles.foresee
+        oracles.begin_run()
+        return oracles, blank, oracles.predict

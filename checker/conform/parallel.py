@@ -100,7 +100,7 @@ Workers are stopped by the parent instead.
 
 @contextmanager
 def blocked_signals() -> Iterator[None]:
-    """Block terminal signals within the block, and in any process that it starts.
+    """Block SIGINT and SIGHUP within the block, and in any process that it starts.
 
     A Ctrl-C is delivered when the block ends.
     """
@@ -112,7 +112,7 @@ def blocked_signals() -> Iterator[None]:
 
 
 def set_worker_signals() -> None:
-    """Make this worker exit on SIGTERM, and ignore the signals from the terminal."""
+    """Make SIGTERM raise KeyboardInterrupt in this worker, and SIGINT and SIGHUP do nothing."""
     signal.signal(signal.SIGTERM, raise_interrupt)
     for number in FOR_ALL:
         # Not ignored, or an adapter would ignore it too.
@@ -175,7 +175,7 @@ def receive_result(line: Connection) -> ScenarioResult:
 def worker_loop(
     make: MakeBench, level: Level, shrink: bool, line: Connection
 ) -> None:  # args of a process
-    """Play the scenarios that this worker receives, until the connection closes."""
+    """Play each scenario received on `line` and send back its result, until `line` closes."""
     set_worker_signals()
     bench = make()
     try:
@@ -192,7 +192,7 @@ def worker_loop(
 def try_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool
 ) -> ScenarioResult | StartError | str:
-    """Play a scenario and return its result, or the StartError or traceback if that fails."""
+    """Play a scenario; return its result, or the StartError, or another error's traceback."""
     try:
         return run_scenario(bench, scenario, level, shrink=shrink)
     except StartError as error:

@@ -87,12 +87,12 @@ class Streams:
                 )
             message = answer(received)
 
-    def notify(self, message: Message) -> None:
-        """Send a message that has no reply."""
+    def send_without_reply(self, message: Message) -> None:
+        """Send a message, such as `bye`, and do not wait for an answer."""
         self._send(to_json_line(message), time.monotonic() + self._turn_ms / MILLIS)
 
     def _send(self, line: bytes, deadline: float) -> None:
-        """Write a whole line to the adapter before the deadline."""
+        """Write a whole line to the adapter. Raises ChannelError on a timeout or an exit."""
         rest = memoryview(line)
         while rest:
             try:
@@ -115,7 +115,7 @@ class Streams:
             raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
     def _receive(self, deadline: float, due: channel.ExpectedMessage | None) -> Message:
-        """Read the next message before the deadline; if it matches `due`, return that object."""
+        """Read the next message before the deadline; return `due.message` itself if it is equal."""
         expected = None
         if due is not None:
             # The other end is at work, and so are we.
@@ -263,7 +263,7 @@ def spawn(
     streams: tuple[int | None, int | None, int | None],
     folder: Path | None = None,
 ) -> Child:
-    """Start a program in a folder, in its own process group and without a shell."""
+    """Start a program in its own process group, without a shell. Raises StartError."""
     stdin, stdout, stderr = streams
     try:
         return subprocess.Popen(  # noqa: S603 # the caller's own program
@@ -281,7 +281,7 @@ def spawn(
         raise StartError(f"{argv[0]!r} cannot be started: {why}") from None
 
 
-def how_it_ended(child: Child) -> str | None:
+def describe_exit(child: Child) -> str | None:
     """Describe how a child process ended; return None while it runs."""
     code = child.poll()
     if code is None:
@@ -338,7 +338,7 @@ class Program:
         """Send `bye`, and kill the child process if it does not exit."""
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
-                self._streams.notify(BYE)
+                self._streams.send_without_reply(BYE)
         self._files[0].close()
         if self._child is not None:
             stop_child(self._child, self._farewell_ms)
@@ -347,13 +347,13 @@ class Program:
 
 
 def start_over_pipes(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:
-    """Start a program that talks over its standard input and output."""
+    """Start an adapter, and return a channel to it over its standard input and output."""
     child = spawn(argv, {}, (subprocess.PIPE,) * 3, folder)
     stdin, stdout, stderr = child.stdin, child.stdout, child.stderr
     assert stdin is not None
     assert stdout is not None
     assert stderr is not None
-    ended = partial(how_it_ended, child)
+    ended = partial(describe_exit, child)
     streams = Streams(stdout.fileno(), stdin.fileno(), limits, ended, stderr.fileno())
     return Program(streams, (stdin, stdout, stderr), child)
 
@@ -404,7 +404,7 @@ class Socket(Program):
 
 
 def connect(host: str, port: int, limits: Limits) -> Socket:
-    """Connect to an adapter that is already running."""
+    """Connect to a running adapter over TCP and return the channel. Raises StartError."""
     try:
         connection = socket.create_connection((host, port), limits.start_ms / 1000)
     except (OSError, ValueError) as error:
@@ -423,7 +423,7 @@ def listening_socket() -> socket.socket:
 
 
 def start_over_tcp(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
-    """Start a program that connects back over TCP, and wait for its connection."""
+    """Start an adapter, wait until it connects to us over TCP, and return that channel."""
     token = secrets.token_hex(16)
     with listening_socket() as server:
         env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}
@@ -436,7 +436,7 @@ def start_over_tcp(argv: Sequence[str], limits: Limits, folder: Path | None = No
             try:
                 connection, _ = server.accept()
             except TimeoutError:
-                how = how_it_ended(child)
+                how = describe_exit(child)
                 if how is None and time.monotonic() < deadline:
                     continue
                 stop_child(child)

@@ -46,7 +46,7 @@ def _call_step(op: str, *faults: Injected, **args: object) -> BrokerCall:
     return BrokerCall("f1", op, args, faults)
 
 
-def _foreign_command(command: commands.Command) -> Step:
+def _foreign_step(command: commands.Command) -> Step:
     """Return a step in which another party sends a command to the control plane."""
     return outer_event("authority_command", command=command)
 
@@ -60,7 +60,7 @@ def _seal_command(segment: SegmentId, length: int) -> commands.Command:
 
 def _register_step(replicas: tuple[Broker, ...]) -> Step:
     """Return a step in which another party registers the first segment."""
-    return _foreign_command(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
+    return _foreign_step(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
 
 
 def _commit_step(offset: int, *faults: Injected) -> BrokerCall:
@@ -69,20 +69,20 @@ def _commit_step(offset: int, *faults: Injected) -> BrokerCall:
     return _call_step("commit_offset", *faults, group="g", topic=TOPIC, positions=positions)
 
 
-def _move_step(*faults: Injected) -> BrokerCall:
+def _move_replica_step(*faults: Injected) -> BrokerCall:
     """Return a step that moves the first segment to another storage broker."""
     command = commands.SetSegmentReplicas(FIRST, (B2,))
     return _call_step("apply_heal_reply", *faults, commands=(command,))
 
 
-CREATED = _foreign_command(commands.CreateTopic(TOPIC, 2))
+CREATED = _foreign_step(commands.CreateTopic(TOPIC, 2))
 OPEN = _call_step("open", **plain_options(Options((B1,), 1)), view=ViewOf())
 PRODUCE = _call_step("produce", topic=TOPIC, records=RECORDS)
 PLAN = _call_step("produce_plan", topic=TOPIC, records=RECORDS)
 CONSUME = _call_step("read_consume", range=ROOT, cursor=START, max=5)
 LISTED = _call_step("metadata")
 APPENDED = outer_event("store_append", segment=FIRST, base_offset=0, records=RECORDS)
-SEALED = (_register_step((B1, B2)), APPENDED, _foreign_command(_seal_command(FIRST, 1)))
+SEALED = (_register_step((B1, B2)), APPENDED, _foreign_step(_seal_command(FIRST, 1)))
 RECORD_SEAL = _call_step(
     "record_seal", roll=Roll(ROOT, FIRST, B1, Offset(0)), end_offset=1, byte_size=41, sealed_at=0
 )
@@ -118,18 +118,18 @@ def _plane_probes() -> Iterator[RepairProbe]:
     yield _make_probe(
         "commit-upward", OPEN, _commit_step(2), _commit_step(1, taken), LISTED, mode="memory"
     )
-    moved = _foreign_command(commands.SetSegmentReplicas(FIRST, (B3,)))
-    yield _make_probe("expected-replicas", *SEALED, OPEN, moved, _move_step())
+    moved = _foreign_step(commands.SetSegmentReplicas(FIRST, (B3,)))
+    yield _make_probe("expected-replicas", *SEALED, OPEN, moved, _move_replica_step())
     yield _make_probe(
-        "fixed-head", _register_step((B1,)), OPEN, _move_step(taken), LISTED, mode="memory"
+        "fixed-head", _register_step((B1,)), OPEN, _move_replica_step(taken), LISTED, mode="memory"
     )
 
 
 def _view_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to how a frontend updates its view."""
     yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, hole="refused-command")
-    split = _foreign_command(commands.SplitRange(ROOT))
-    other = _foreign_command(commands.SplitRange(LEFT))
+    split = _foreign_step(commands.SplitRange(ROOT))
+    other = _foreign_step(commands.SplitRange(LEFT))
     own = _call_step("split_range", range=RIGHT)
     active = _call_step("active_range_ids", topic=TOPIC)
     yield _make_probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
@@ -146,20 +146,20 @@ def _call_probes() -> Iterator[RepairProbe]:
     yield _make_probe("open-at-edge", *SEALED, OPEN, too_high, PLAN)
     refused = _call_step("forget_sealed", range=ROOT, segment=FIRST, end_offset=1)
     yield _make_probe(
-        "pass-closed", OPEN, PRODUCE, _foreign_command(_seal_command(FIRST, 1)), refused, PLAN
+        "pass-closed", OPEN, PRODUCE, _foreign_step(_seal_command(FIRST, 1)), refused, PLAN
     )
     append = outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS)
     unacknowledged = (PLAN, append)
     yield _make_probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
     yield _make_probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
-    retired = (*SEALED, _foreign_command(commands.SplitRange(ROOT)), OPEN)
+    retired = (*SEALED, _foreign_step(commands.SplitRange(ROOT)), OPEN)
     pages = (_call_step("read_consume", range=each, cursor=START, max=5) for each in (LEFT, RIGHT))
     yield _make_probe("known-ends", *retired, *pages)
     known = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
     yield _make_probe(
         "any-replica", *SEALED, OPEN, known, outer_event("store_drop", segment=FIRST), CONSUME
     )
-    lost = _move_step(Injected("command", 0, Failed("timeout")))
+    lost = _move_replica_step(Injected("command", 0, Failed("timeout")))
     yield _make_probe("listed-replicas", OPEN, PRODUCE, lost, PLAN)
 
 
@@ -188,18 +188,18 @@ class ProbeResults:
 
     @property
     def repairs(self) -> frozenset[str]:
-        """The repairs that at least one probe showed; `no-replay` counts only with `FETCH`."""
-        found = {each.repair for each in probes() if self.of(each) == "repaired"}
+        """The repairs seen in at least one probe; `no-replay` counts only with `fetch-topic`."""
+        found = {each.repair for each in probes() if self.result_of(each) == "repaired"}
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})
 
-    def of(self, probe: RepairProbe) -> Seen | None:
+    def result_of(self, probe: RepairProbe) -> Seen | None:
         """Return the result of a probe scenario, or None if it was not played."""
         return self.seen.get(probe.scenario.id)
 
-    def has(self, repair: str) -> bool:
+    def has_repair(self, repair: str) -> bool:
         """Return whether the broker followed a repair in every scenario that probes for it."""
-        return all(self.of(each) == "repaired" for each in probes() if each.repair == repair)
+        return all(self.result_of(each) == "repaired" for each in probes() if each.repair == repair)
 
 
 def run_probes(

@@ -70,7 +70,7 @@ class Walker:
         """The mode of the control plane, such as `raft` or `memory`."""
         return self._outside.world.mode
 
-    def front(self, broker: str) -> Frontend:
+    def frontend_of(self, broker: str) -> Frontend:
         """Return the reference's frontend for the named broker."""
         return self._fronts[broker]
 
@@ -80,7 +80,7 @@ class Walker:
         if not isinstance(step, BrokerCall):
             self._outside.apply_event(step)
             return
-        _, ours = self._outside.arguments(step.args, is_logged=False)
+        _, ours = self._outside.resolve_arguments(step.args, is_logged=False)
         asked = CallInput(OPERATIONS[step.op], ours, step.faults, step.now)
         front = BLANK if step.op == "open" else self._fronts[step.broker]
         found = predict(asked, front, self._outside.world)
@@ -98,7 +98,7 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return a broker's view; by default the control plane's, or in `memory` the first one."""
+        """Return a broker's view; by default the control plane (mode `memory`: the first view)."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
@@ -108,10 +108,10 @@ class Walker:
         found = sorted(some)  # type: ignore[type-var] # ids compare
         return self.chance.choice(found) if found else other
 
-    def range_id(self, broker: str) -> RangeId:
+    def draw_range_id(self, broker: str) -> RangeId:
         """Pick a random range id, usually one that the broker's view lists."""
         if self.rarely():
-            return RangeId(self.topic(), Sequence(self.chance.randrange(9)))
+            return RangeId(self.draw_topic(), Sequence(self.chance.randrange(9)))
         return self.choose(self.metadata(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
 
     def active_ranges(self) -> list[RangeId]:
@@ -119,79 +119,79 @@ class Walker:
         listed = self.metadata().ranges.items()
         return sorted(key for key, one in listed if one.state.value == "active")
 
-    def active_range(self, broker: str) -> RangeId:
+    def draw_active_range(self, broker: str) -> RangeId:
         """Draw a range that is active in the broker's view, or else the first topic's root."""
         listed = self.metadata(broker).ranges.items()
         active = [key for key, one in listed if one.state.value == "active"]
         return self.choose(active, RangeId(TOPICS[0], Sequence(0)))
 
-    def segment_id(self, broker: str | None = None) -> SegmentId:
+    def draw_segment_id(self, broker: str | None = None) -> SegmentId:
         """Pick a random segment id, usually one that is listed in a view or cached as a head."""
         if self.rarely():
-            root = RangeId(self.topic(), Sequence(0))
+            root = RangeId(self.draw_topic(), Sequence(0))
             return SegmentId(root, Sequence(self.chance.randrange(5)))
         known = set(self.metadata(broker).segments)
         if broker is not None:
             known |= {head.id for head in self._fronts[broker].heads.values()}
         return self.choose(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
-    def head_id(self, broker: str) -> SegmentId:
+    def draw_head_id(self, broker: str) -> SegmentId:
         """Pick a random segment id, usually one that the broker appends to or is fencing."""
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
         if self.mostly():
-            return self.choose(known, self.segment_id(broker))
-        return self.segment_id(broker)
+            return self.choose(known, self.draw_segment_id(broker))
+        return self.draw_segment_id(broker)
 
-    def segment_and_start(self) -> tuple[SegmentId, Offset]:
+    def draw_segment_and_start(self) -> tuple[SegmentId, Offset]:
         """Draw a segment id from the control plane, and return it with its start offset."""
-        segment_id = self.segment_id()
+        segment_id = self.draw_segment_id()
         known = self.metadata().segments.get(segment_id)
         return segment_id, Offset(0) if known is None else known.start_offset
 
-    def end_of(self, segment_id: SegmentId, start: Offset) -> Offset:
+    def stored_end(self, segment_id: SegmentId, start: Offset) -> Offset:
         """Return the end offset of a segment's log, or `start` if it has no log."""
         log = self._outside.world.logs.get(segment_id)
         return start if log is None else log.end
 
-    def topic(self) -> vocabulary.TopicName:
+    def draw_topic(self) -> vocabulary.TopicName:
         """Draw a topic name, usually of the topic that exists from the start."""
         return self.chance.choices(TOPICS, (5, 1))[0]
 
-    def offset(self) -> Offset:
+    def draw_offset(self) -> Offset:
         """Pick a random offset from 0 to 7."""
         return Offset(self.chance.randrange(8))
 
-    def records(self) -> tuple[vocabulary.Record, ...]:
+    def draw_records(self) -> tuple[vocabulary.Record, ...]:
         """Draw one to four records; some are long, so that segments fill up."""
         return tuple(
             vocabulary.Record(self.chance.choice(KEYS), b"v" * self.chance.choice((0, 1, 1, 90)))
             for _ in range(self.chance.choice((1, 1, 2, 4)))
         )
 
-    def some_brokers(self) -> tuple[vocabulary.Broker, ...]:
+    def draw_brokers(self) -> tuple[vocabulary.Broker, ...]:
         """Draw one to three brokers on which to place segments."""
         return tuple(self.chance.sample(BROKERS, self.chance.choice((1, 2, 3, 3))))
 
-    def attributes(self) -> Map[vocabulary.Broker, vocabulary.Attributes]:
+    def draw_attributes(self) -> Map[vocabulary.Broker, vocabulary.Attributes]:
         """Draw a rack for some of the brokers; the others get no attributes."""
-        return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.some_brokers()})
+        return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.draw_brokers()})
 
-    def options(self) -> dict[str, Any]:
+    def draw_options(self) -> dict[str, Any]:
         """Pick random arguments for the call `open`."""
         return {
-            "brokers": self.some_brokers(),
+            "brokers": self.draw_brokers(),
             "replication_factor": self.chance.choice((1, 2, 3)),
             "segment_max_bytes": ByteSize(self.chance.choice((100, 200, 1000))),
             "spread_by": self.chance.choice((None, None, "rack")),
-            "broker_attributes": self.attributes(),
+            "broker_attributes": self.draw_attributes(),
             "min_domains": self.chance.choice((None, None, 1, 2)),
             "placement_policy": self.chance.choice(("hard", "soft", "soft")),
             "view": ViewOf(),
         }
 
-    def roll(self, broker: str) -> vocabulary.Roll:
+    def draw_roll(self, broker: str) -> vocabulary.Roll:
         """Pick a random roll (a request to close a segment), usually a pending one.
 
         Otherwise the roll is for the segment that the broker appends to, or for any other segment.
@@ -200,15 +200,15 @@ class Walker:
         owed = rolling.due_rolls(front)
         if owed and self.mostly():
             return self.chance.choice(owed)
-        found = rolling.active_roll(front, self.range_id(broker))
+        found = rolling.active_roll(front, self.draw_range_id(broker))
         if found is not None:
             return found
-        segment_id = self.segment_id(broker)
-        return vocabulary.Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
+        segment_id = self.draw_segment_id(broker)
+        return vocabulary.Roll(segment_id.range_id, segment_id, BROKERS[0], self.draw_offset())
 
-    def command(self) -> Command:
+    def draw_command(self) -> Command:
         """Pick a random command that another party could send to the control plane."""
-        segment_id, range_id = self.segment_id(), self.active_range(self.brokers[0])
+        segment_id, range_id = self.draw_segment_id(), self.draw_active_range(self.brokers[0])
         listed = self.metadata().segments.get(segment_id)
         start = Offset(0) if listed is None else listed.start_offset
         length = vocabulary.Count(self.chance.randrange(4))
@@ -217,34 +217,34 @@ class Walker:
             (
                 commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now),
                 commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now),
-                commands.RegisterSegment(range_id, new, self.some_brokers(), self.offset()),
-                commands.SetSegmentReplicas(segment_id, self.some_brokers()),
+                commands.RegisterSegment(range_id, new, self.draw_brokers(), self.draw_offset()),
+                commands.SetSegmentReplicas(segment_id, self.draw_brokers()),
                 commands.DeleteSegment(segment_id),
                 commands.SplitRange(range_id),
                 commands.CreateTopic(TOPICS[1], 2),
-                commands.SealTopic(self.topic()),
+                commands.SealTopic(self.draw_topic()),
                 commands.DeleteTopic(TOPICS[1]),
                 commands.BeginMigration(TOPICS[1]),
                 commands.EndMigration(TOPICS[1]),
-                commands.CommitOffset(GROUPS[0], TOPICS[0], self.positions(self.brokers[0])),
-                commands.RegisterSegment(range_id, new, self.some_brokers(), start),
+                commands.CommitOffset(GROUPS[0], TOPICS[0], self.draw_positions(self.brokers[0])),
+                commands.RegisterSegment(range_id, new, self.draw_brokers(), start),
             )
         )
 
-    def heal_command(self) -> Command:
+    def draw_heal_command(self) -> Command:
         """Draw a command of the heal coordinator, which moves replicas and seals segments."""
-        segment_id = self.segment_id()
+        segment_id = self.draw_segment_id()
         length = vocabulary.Count(self.chance.randrange(4))
         if self.evenly():
-            return commands.SetSegmentReplicas(segment_id, self.some_brokers())
+            return commands.SetSegmentReplicas(segment_id, self.draw_brokers())
         return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
 
-    def positions(self, broker: str) -> Map[RangeId, CommittedPosition]:
+    def draw_positions(self, broker: str) -> Map[RangeId, CommittedPosition]:
         """Pick random positions, in one or two ranges, for a consumer group to commit."""
-        ranges = {self.range_id(broker) for _ in range(self.chance.choice((1, 2)))}
-        return Map({one: self.position(one) for one in sorted(ranges)})
+        ranges = {self.draw_range_id(broker) for _ in range(self.chance.choice((1, 2)))}
+        return Map({one: self.draw_position(one) for one in sorted(ranges)})
 
-    def position(self, range_id: RangeId) -> CommittedPosition:
+    def draw_position(self, range_id: RangeId) -> CommittedPosition:
         """Pick a random cursor for a consumer: where it last stopped, the start, or anywhere."""
         last = self.cursors.get(range_id)
         if last is not None and last != vocabulary.DONE and self.evenly():
@@ -252,9 +252,9 @@ class Walker:
             return found
         if self.evenly():
             return vocabulary.START
-        return vocabulary.Cursor(self.chance.randrange(3), self.offset())
+        return vocabulary.Cursor(self.chance.randrange(3), self.draw_offset())
 
-    def segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
+    def draw_segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
         """Pick one or two random segments with their ids, as the argument of `request_rolls`."""
         known = self.metadata(self.chance.choice((None, broker))).segments
         ids = sorted(known)

@@ -46,7 +46,7 @@ merged: Callable[[vnodes.View], Metadata] = memoize(
 
 
 def state_of(front: Frontend) -> State:
-    """Return the observable state of a frontend of the reference."""
+    """Return those fields of a reference frontend that an adapter reports, with the view merged."""
     return State(
         front.offsets,
         front.heads,
@@ -74,7 +74,7 @@ class StateReader:
         self.names = tuple(name for name in PARTS if name not in opaque)
         self._last: dict[str, tuple[bytes, object]] = {}
 
-    def read(self, term: Term, path: str = "state") -> dict[str, object]:
+    def decode(self, term: Term, path: str = "state") -> dict[str, object]:
         """Decode the reportable fields of a state. Raises MalformedError if it is invalid."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]

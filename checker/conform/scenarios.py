@@ -64,7 +64,7 @@ class Scenario:
         return frozenset(step.op for step in self.steps if isinstance(step, BrokerCall))
 
     @property
-    def brokers(self) -> int:
+    def broker_count(self) -> int:
         """The number of brokers that the scenario opens."""
         names = {step.broker for step in self.steps if isinstance(step, BrokerCall | Load | Fork)}
         return len(names)
@@ -75,7 +75,7 @@ class Scenario:
         return frozenset(OPERATIONS[op].profile for op in self.ops)
 
     @property
-    def spoken_for(self) -> tuple[Profile, ...]:
+    def reported_profiles(self) -> tuple[Profile, ...]:
         """The profiles (groups of calls) under which this scenario's result is reported.
 
         It counts for `core` and `plan` only if it tests no other profile, because every scenario
@@ -86,7 +86,7 @@ class Scenario:
         return self.profiles or tuple(sorted(about))
 
 
-def scenario_of(name: str, case: CallCase) -> Scenario:
+def scenario_of_case(name: str, case: CallCase) -> Scenario:
     """Convert a parsed case file that lists calls to a scenario.
 
     Raises MalformedError for a step that is not a call of the protocol.
@@ -101,7 +101,7 @@ def scenario_of(name: str, case: CallCase) -> Scenario:
 
 def scenario_of_recording(path: Path) -> Scenario:
     """Convert the calls of a recording to a scenario. Raises MalformedError and OSError."""
-    return scenario_of(path.stem, case_of_recording(path))
+    return scenario_of_case(path.stem, case_of_recording(path))
 
 
 def steps_of_calls(called: Iterable[MadeCall]) -> Iterator[Step]:
@@ -186,13 +186,13 @@ def profiles_in_name(name: str) -> tuple[Profile, ...]:
 
 
 def of_text(name: str, text: str) -> Scenario:
-    """Parse the text of a case as a scenario. Raises MalformedError."""
+    """Parse the text of a case file, and return it as a scenario. Raises MalformedError."""
     case = parse(text)
     if not isinstance(case, CallCase):
         raise MalformedError(
             "this case has a [world]; only a case with a [plane] can test a broker"
         )
-    return scenario_of(name, case)
+    return scenario_of_case(name, case)
 
 
 def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
@@ -214,7 +214,7 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return the recording beside `path` if `path` is no usable case of calls; else `path`.
+    """Return `path`, or the recording beside it if `path` is not a case that lists calls.
 
     `findings --out` writes such a recording beside each case file.
     """

@@ -57,12 +57,12 @@ class ConformSettings:
         return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms, effects=self.effects)
 
     @property
-    def demanded(self) -> frozenset[str]:
+    def required_repairs(self) -> frozenset[str]:
         """The repairs that the user required and that change a frontend."""
         return OF_FRONTENDS.intersection(self.repairs)
 
-    def available(self) -> list[Scenario]:
-        """Return the user's scenarios, or else the shipped ones, random walks and needed probes."""
+    def available_scenarios(self) -> list[Scenario]:
+        """Return the user's scenarios; without any, the shipped ones, walks and repair probes."""
         profiles = profiles_named(self.profiles)
         try:
             known = list(read_scenarios(self.files))
@@ -72,13 +72,13 @@ class ConformSettings:
             needs_walks = needs_random_scenarios(self.only)
             drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
-            own = (each.scenario for each in probes() if each.repair in self.demanded)
+            own = (each.scenario for each in probes() if each.repair in self.required_repairs)
             known = [*own, *map(shipped_scenario, wanted), *drawn]
         names = {one.id for one in known}
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
 
-    def unmatched(self, scenarios: Sequence[Scenario]) -> tuple[str, ...]:
+    def unmatched_options(self, scenarios: Sequence[Scenario]) -> tuple[str, ...]:
         """Return each `--scenarios` and `--only` option that matches none of these scenarios."""
         files = [one.path for one in scenarios if one.path is not None]
         empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
@@ -87,8 +87,8 @@ class ConformSettings:
         )
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
-    def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """Return the scenarios that the settings select.
+    def select(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
+        """Return those of `scenarios` that `--only` and `--profile` select.
 
         A scenario without any call is kept, so that the report can point it out.
         """
@@ -97,7 +97,9 @@ class ConformSettings:
 
         def is_in_a_profile(one: Scenario) -> bool:
             """Return whether the selected profiles include this scenario."""
-            is_spoken_for = bool(wanted.intersection(one.spoken_for)) or not one.spoken_for
+            is_spoken_for = (
+                bool(wanted.intersection(one.reported_profiles)) or not one.reported_profiles
+            )
             if has_others and is_spoken_for and wanted | FOUNDATION >= one.called_profiles:
                 return True
             return is_defensive and realistic_scenario(one) is not one

@@ -55,7 +55,7 @@ class HarnessEffects(environment.Environment):
         self._count = 0
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
-        """Send one request (such as a command or a read) to the harness; return the answer."""
+        """Send one request, such as a command, to the harness; return the answer and view."""
         received = self._send_request(kind, environment.EFFECTS[kind].encode(effect))
         answer: Any = ANSWERS[kind].decode(received, "answer")
         if isinstance(answer, environment.CommandAnswer) and isinstance(
@@ -127,7 +127,7 @@ class ReferenceAdapter:
         return {"type": "ready", "id": message["id"]}
 
     def _set_up_brokers(self, kind: str, message: Message) -> None:
-        """Execute a `reset`, `load` or `fork` message."""
+        """Discard all brokers, load one or copy one, for a `reset`, `load` or `fork` message."""
         match kind:
             case "reset":
                 self.brokers.clear()
@@ -223,7 +223,7 @@ def reference_adapter(
 
 
 def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:
-    """Serve messages line by line, until `bye` or the end of the input."""
+    """Pass each JSON line of `incoming` to the adapter and write its reply, until `bye` or EOF."""
 
     def send(message: Message) -> None:
         """Write one message, and flush it."""

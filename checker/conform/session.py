@@ -8,7 +8,7 @@ from functools import partial
 from malachi_model.checker.conform import messages, mismatches, ways
 from malachi_model.checker.conform.breaches import with_specific_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, ExpectedMessage
-from malachi_model.checker.conform.logged_views import log_of
+from malachi_model.checker.conform.logged_views import command_log
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.oracles import OracleAnswers, Question, UnaskedError
@@ -23,7 +23,7 @@ from malachi_model.checker.conform.steps import (
     Step,
     ViewOf,
 )
-from malachi_model.checker.conform.turns import CallChecker, check_id, reordered_behaviours
+from malachi_model.checker.conform.turns import CallChecker, check_message_id, reordered_behaviours
 from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import UNLEARNED, Behaviour, CallInput, PossibleState
 from malachi_model.checker.model.calls.calls import Arguments
@@ -44,7 +44,7 @@ POSITION: Codec[Position] = codec_of(Position)
 
 def greet(channel: Channel, limits: Limits) -> Welcome:
     """Send `hello` and return the adapter's `Welcome`. Raises ChannelError."""
-    received = channel.exchange(messages.hello(limits))
+    received = channel.exchange(messages.hello_message(limits))
     try:
         return messages.read_welcome(received)
     except MalformedError as error:
@@ -83,7 +83,7 @@ class AdapterSession:
         self.holes: dict[str, bool] = {}
         """For each finding that this run has tested, whether the broker has closed its hole."""
         self._knowledge = knowledge or OracleAnswers(welcome.capabilities)
-        self._oracles, self._blank, self._foresee = self._knowledge.of(())
+        self._oracles, self._blank, self._foresee = self._knowledge.begin_run(())
         self._showing = StateComparison(welcome.capabilities)
         self._number = 0
         self._later: Step | None = None
@@ -94,7 +94,9 @@ class AdapterSession:
 
     def run(self, steps: Sequence[Step]) -> CallMismatch | None:
         """Play steps from an empty state; return the first mismatch, or None."""
-        self._oracles, self._blank, self._foresee = self._knowledge.of(storage_brokers(steps))
+        self._oracles, self._blank, self._foresee = self._knowledge.begin_run(
+            storage_brokers(steps)
+        )
         if (found := self._reset()) is not None:
             return found
         for at, step in enumerate(steps):
@@ -109,14 +111,14 @@ class AdapterSession:
         found = self._reset()
         return None if found is None else replace(found, step=len(steps))
 
-    def fronts(self, broker: str) -> tuple[Frontend, ...]:
+    def possible_frontends(self, broker: str) -> tuple[Frontend, ...]:
         """Return the reference states that are consistent with a broker's behaviour so far."""
         return tuple(each.front for each in self._branches.get(broker, ()))
 
     def _reset(self) -> CallMismatch | None:
         """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
         try:
-            received = self._channel.exchange(messages.reset(self._next_id()))
+            received = self._channel.exchange(messages.reset_message(self._next_id()))
             self._check_message(received, "ready")
         except (ChannelError, MalformedError) as error:
             return replace(channel_mismatch(error), messages=self._number)
@@ -132,7 +134,7 @@ class AdapterSession:
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
         messages.check_fields(received, "id", *names)
-        check_id(received, self._number)
+        check_message_id(received, self._number)
 
     def _play_step(self, step: Step) -> CallMismatch | None:
         """Play one step, and return its mismatch or None."""
@@ -154,8 +156,8 @@ class AdapterSession:
         ours = self._blank.options
         told = replace(step.front.options, position_fun=ours.position_fun, rank_fun=ours.rank_fun)
         front = replace(step.front, options=told)
-        log = log_of(front.view) if self._is_logged else None
-        message = messages.load(self._next_id(), step.broker, front, log)
+        log = command_log(front.view) if self._is_logged else None
+        message = messages.load_message(self._next_id(), step.broker, front, log)
         self._check_message(self._channel.exchange(message), "ready")
         self._branches[step.broker] = (PossibleState(front),)
         return self._judge_state(step.broker, "load")
@@ -163,27 +165,27 @@ class AdapterSession:
     def _play_fork(self, step: Fork) -> CallMismatch | None:
         """Copy a broker under a new name, unless shrinking has removed the source broker."""
         if step.source in self._branches:
-            message = messages.fork(self._next_id(), step.broker, step.source)
+            message = messages.fork_message(self._next_id(), step.broker, step.source)
             self._check_message(self._channel.exchange(message), "ready")
             self._branches[step.broker] = self._branches[step.source]
         return None
 
     def _play_call(self, step: BrokerCall) -> CallMismatch | None:
-        """Make and check one call; return a mismatch or None. Skip a broker of unknown state."""
+        """Make and check one call, unless the broker's state is unknown; return any mismatch."""
         operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
         branches = (PossibleState(self._blank),) if is_open else self._branches.get(step.broker)
         if branches is None:
             # Shrinking may have taken the call that opens it, or nobody knows its state any more.
             return None
-        told, ours = self._outside.arguments(step.args, is_logged=self._is_logged)
+        told, ours = self._outside.resolve_arguments(step.args, is_logged=self._is_logged)
         turn = self._new_call_checker(call_input(step, operation, ours), branches, step.broker)
         args = encoded(operation, told)
-        message = messages.call(
+        message = messages.call_message(
             self._number, step.broker, step.op, args, step.now, show=self._is_shown
         )
-        received = self._channel.exchange(message, turn.answer, turn.expected_message)
-        ended = turn.end(received)
+        received = self._channel.exchange(message, turn.answer_request, turn.expected_message)
+        ended = turn.finish_call(received)
         self.calls += 1
         self._outside.world = ended.world
         if turn.replies:
@@ -212,7 +214,7 @@ class AdapterSession:
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
     def _record_holes(self, broker: str) -> None:
-        """Record in `holes` each hole on which all of a broker's possible states agree.
+        """Record in `holes` each flaw of the protocol that this broker has shown open or closed.
 
         They agree if the hole is closed in all of them, or open in all. The states then stop
         tracking it.
@@ -289,7 +291,7 @@ class AdapterSession:
         ahead = partial(self._precompute_next_call, broker, front, world)
         if front is self._blank:
             # Nothing was opened: the name stands for what it stood for before.
-            before = self.fronts(broker)
+            before = self.possible_frontends(broker)
             shown = before[0] if before else None
         else:
             shown = front
@@ -304,7 +306,7 @@ class AdapterSession:
             return
         if any(isinstance(each, ViewOf) for each in step.args.values()):
             return  # it waits for a view of the control plane
-        fronts = (front,) if step.broker == broker else self.fronts(step.broker)
+        fronts = (front,) if step.broker == broker else self.possible_frontends(step.broker)
         asked = call_input(step, self._showing.mask_operation(OPERATIONS[step.op]), step.args)
         for each in fronts:
             with suppress(UnaskedError):
@@ -325,33 +327,35 @@ class AdapterSession:
 
     def _call_oracle(self, oracle: str, args: dict[str, Term]) -> Term:
         """Make one of the calls that reveal the adapter's hashing, and return its reply."""
-        received = self._channel.exchange(messages.call(self._next_id(), "", oracle, args, 0))
+        received = self._channel.exchange(
+            messages.call_message(self._next_id(), "", oracle, args, 0)
+        )
         self._check_message(received, "reply", "value")
         return received["value"]
 
     def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
         """At level L3, request a broker's state and return a mismatch if it is wrong."""
-        fronts = self.fronts(broker)
+        fronts = self.possible_frontends(broker)
         if self._level != "L3" or not fronts:
             return None
-        message = messages.snapshot(self._next_id(), broker)
+        message = messages.snapshot_message(self._next_id(), broker)
         ahead = partial(self._precompute_next_call, broker, fronts[0], self._outside.world)
         before: Message = {"type": "state", "id": self._number}
         due = self._showing.expected_message(before, "value", fronts[0], ahead)
         received = self._channel.exchange(message, None, lambda: due)
         if due is None or received is not due.message:
             self._check_message(received, "state", "value")
-        return self._judge_reported(broker, op, fronts, received["value"])
+        return self._judge_reported_state(broker, op, fronts, received["value"])
 
     def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
         """Check the state that came with a reply; it must be present only for an open broker."""
-        fronts = self.fronts(broker)
+        fronts = self.possible_frontends(broker)
         if ("state" in reply) != bool(fronts):
             which = "missing" if fronts else "unknown: nothing was opened"
             raise MalformedError(f"reply: state is {which}")
-        return self._judge_reported(broker, op, fronts, reply["state"]) if fronts else None
+        return self._judge_reported_state(broker, op, fronts, reply["state"]) if fronts else None
 
-    def _judge_reported(
+    def _judge_reported_state(
         self, broker: str, op: str, fronts: tuple[Frontend, ...], term: Term
     ) -> CallMismatch | None:
         """Keep the reference states that match the reported one; return a mismatch if none do."""

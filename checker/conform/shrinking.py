@@ -34,7 +34,7 @@ class StepShrinker(Generic[Item]):
         self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
-    def fails(self, steps: Sequence[Item]) -> bool:
+    def still_fails(self, steps: Sequence[Item]) -> bool:
         """Return whether a candidate run fails, with caching; False once no trials are left."""
         run, key = tuple(steps), tuple(map(id, steps))
         if key not in self._tried:
@@ -60,7 +60,7 @@ class StepShrinker(Generic[Item]):
             start, went = len(steps) - size, False
             while start >= 0:
                 shorter = (*steps[:start], *steps[start + size :])
-                if shorter and self.fails(shorter):
+                if shorter and self.still_fails(shorter):
                     steps, went = shorter, True
                 start -= max(1, size)
             if not (size == 1 and went):
@@ -75,7 +75,7 @@ class StepShrinker(Generic[Item]):
                 trying = False
                 for simpler in self._forms(steps[at]):
                     changed = (*steps[:at], simpler, *steps[at + 1 :])
-                    if self.fails(changed):
+                    if self.still_fails(changed):
                         steps, trying = changed, True
                         break
         return steps

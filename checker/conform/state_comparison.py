@@ -57,7 +57,7 @@ class StateComparison:
         self, fronts: Sequence[Frontend], term: Term
     ) -> tuple[tuple[Frontend, ...], State]:
         """Return those of `fronts` that match a reported state, and the decoded state."""
-        observed = self.read(term)
+        observed = self.decode_state(term)
         found = tuple(front for front in fronts if self.visible_state(front) == observed)
         return found, observed
 
@@ -66,7 +66,7 @@ class StateComparison:
         return self._mask_state(reported_state.state_of(front))
 
     def mask_operation(self, operation: Operation) -> Operation:
-        """Return the operation, changed to ignore view fields that the adapter cannot report.
+        """Return the operation, changed so that its reply omits what the adapter cannot report.
 
         This affects only the reply of the call `metadata`.
         """
@@ -78,9 +78,9 @@ class StateComparison:
         """Clear the unreportable fields of a metadata reply; leave other replies as they are."""
         return self._mask_view(reply) if isinstance(reply, Metadata) else reply
 
-    def read(self, term: Term) -> State:
+    def decode_state(self, term: Term) -> State:
         """Decode a reported state, without the unreportable fields. Raises MalformedError."""
-        parts = self._reader.read(term)
+        parts = self._reader.decode(term)
         hidden = dict.fromkeys(self._hidden)
         return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # by their codecs
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.conform.logged_views import log_of
+from malachi_model.checker.conform.logged_views import command_log
 from malachi_model.checker.model.calls import environment as world
 from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
@@ -90,7 +90,7 @@ class RunEnvironment:
         else:
             self.world = after_outer_event(self.world, step)
 
-    def arguments(
+    def resolve_arguments(
         self, args: Mapping[str, Any], *, is_logged: bool
     ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
         """Return a call's arguments twice: as sent to the adapter, and for the reference.
@@ -133,7 +133,7 @@ def after_outer_event(begun: Backend, step: Step) -> Backend:
 def fill_views(
     args: Mapping[str, Any], is_logged: bool, *views: Views
 ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Replace each `ViewOf` argument by its view, with the unreadable vnodes emptied.
+    """Replace each `ViewOf` in `args` by the next of `views`, with unreadable vnodes emptied.
 
     Return the arguments for the adapter and for the reference.
     """
@@ -150,7 +150,9 @@ def fill_views(
 @Memoized
 def views_as_logs(args: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the arguments with each view replaced by a command log that produces it."""
-    return {name: log_of(each) if isinstance(each, View) else each for name, each in args.items()}
+    return {
+        name: command_log(each) if isinstance(each, View) else each for name, each in args.items()
+    }
 
 
 @Memoized

@@ -116,7 +116,7 @@ class Bench:
     """The end of the standard error of the adapter that last exited."""
 
     def welcome(self) -> Welcome:
-        """Start the adapter if necessary, and return its `Welcome`.
+        """Return the adapter's reply to `hello`, first starting the adapter if necessary.
 
         Raises StartError if it does not answer, and ChannelError for a wrong answer.
         """
@@ -126,7 +126,7 @@ class Bench:
         """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
         return self._ensure_started()[0]
 
-    def probe(self, level: Level) -> ProbeResults:
+    def detect_repairs(self, level: Level) -> ProbeResults:
         """Find out and cache which repairs the broker has, so that later scenarios allow them."""
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
@@ -138,7 +138,7 @@ class Bench:
         return self.found
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return the repairs that the broker was seen to have, and those that it must have."""
+        """Return a `Repairs` that allows the repairs detected so far, and requires `demanded`."""
         return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
 
     def play(
@@ -148,7 +148,7 @@ class Bench:
         level: Level,
         repairs: Repairs | None = None,
     ) -> PlayResult:
-        """Play steps, first starting the adapter if needed. Raises StartError if that fails."""
+        """Play steps once; start the adapter if needed, and stop it if the connection fails."""
         repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
             channel, welcome = self._ensure_started()
@@ -249,7 +249,7 @@ def run_scenario(
     with suppress(ChannelError):  # the trial reports it
         if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
             scenario = realistic_scenario(scenario)
-    result = Trial(bench, scenario, level, shrink).result()
+    result = Trial(bench, scenario, level, shrink).run()
     return replace(result, seconds=time.monotonic() - began)
 
 
@@ -263,8 +263,8 @@ class Trial:
     is_shrunk: bool
     """Whether a failing run is shrunk."""
 
-    def result(self) -> ScenarioResult:
-        """Play the scenario and return its result."""
+    def run(self) -> ScenarioResult:
+        """Play the scenario, confirm and shrink any failure, and return the result."""
         bench, scenario = self.bench, self.scenario
         try:
             lack = missing_features(bench.welcome(), scenario)
@@ -300,12 +300,12 @@ class Trial:
         """
         first = self._play(self.scenario.steps)
         is_wrong = first.finding is not None and first.finding.outcome in LOWER
-        if is_wrong and self.bench.found is None and self.bench.probe(self.level).repairs:
+        if is_wrong and self.bench.found is None and self.bench.detect_repairs(self.level).repairs:
             return self._play(self.scenario.steps)
         return first
 
-    def _blame_repair(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, with a repair's clause if it is probed here or proves missing."""
+    def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
+        """Return the mismatch, citing a repair's clause if the lack of that repair caused it."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -353,7 +353,7 @@ class Trial:
         small, near = self._shrink(self.scenario.steps, found)
         shown = self._play(small)
         behind = tuple(self._further_failures(found))
-        finding = replace(self._blame_repair(shown.finding or found, small), near=near)
+        finding = replace(self._with_repair_clause(shown.finding or found, small), near=near)
         level = self._retry_at_lower_levels(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
         return self._make_result(first, finding.outcome, level, finding=finding, **more)
@@ -370,7 +370,7 @@ class Trial:
         return small, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
-        """Yield more failures of a random walk: drop the failing step, up to `BEHIND` times.
+        """Yield more failures of a random scenario, by replaying it without the failing steps.
 
         Otherwise a broker's first defect would hide all others in most random scenarios.
         """
@@ -450,8 +450,8 @@ def shrink_scenario(
         if other is None or other.signature != finding.signature:
             return False
         if near is not None:
-            near.add(other.key_by_place)
-        return other.key == finding.key and other.raised == finding.raised
+            near.add(other.general_key)
+        return other.key == finding.key and other.crash_kind == finding.crash_kind
 
     return StepShrinker(fails).shrink(scenario.steps[: finding.step + 1])
 
@@ -461,8 +461,8 @@ def missing_features(welcome: Welcome, scenario: Scenario) -> str:
     missing = sorted(scenario.ops - welcome.ops)
     if missing:
         return f"it does not have {', '.join(missing)}"
-    if scenario.brokers > max(1, welcome.capabilities.brokers):
-        return f"it has room for {welcome.capabilities.brokers} broker, and {scenario.brokers} play"
+    if scenario.broker_count > max(1, room := welcome.capabilities.brokers):
+        return f"it has room for {room} broker, and {scenario.broker_count} play"
     return ""
 
 

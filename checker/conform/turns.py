@@ -5,8 +5,8 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.conform import messages, mismatches
 from malachi_model.checker.conform.channel import ChannelError, ExpectedMessage
-from malachi_model.checker.conform.logged_views import log_of
-from malachi_model.checker.conform.messages import answer, effect, reply
+from malachi_model.checker.conform.logged_views import command_log
+from malachi_model.checker.conform.messages import answer_message, effect_message, reply_message
 from malachi_model.checker.conform.mismatches import CallMismatch, Outcome, clause_of_call
 from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.conform.ways import (
@@ -103,10 +103,10 @@ class CallChecker:
         one, at = self._alive[0], len(self._seen)
         if at < len(one.exchanges) and not self._is_loose:
             asked = one.exchanges[at].effect
-            message = effect(at + 1, self._number, environment.KINDS[type(asked)], asked)
+            message = effect_message(at + 1, self._number, environment.KINDS[type(asked)], asked)
             self._due = message, asked
             return ExpectedMessage(message)
-        message = reply(self._number, self._asked.operation.reply.encode(one.reply))
+        message = reply_message(self._number, self._asked.operation.reply.encode(one.reply))
         last = self._last(message, one.front, self._world)
         self._due = None if last is None else (last.message, one.reply)
         return last
@@ -128,12 +128,12 @@ class CallChecker:
             raise ChannelError("error/protocol", said)
         return found
 
-    def answer(self, message: messages.Message) -> messages.Message:
+    def answer_request(self, message: messages.Message) -> messages.Message:
         """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
         if messages.is_fetch(message):
             return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
-        return answer(message["id"], self._encoded_answer(kind, asked))
+        return answer_message(message["id"], self._encoded_answer(kind, asked))
 
     def _encoded_answer(self, kind: Kind, effect: Effect) -> Term:
         """Return the answer to an adapter's request, encoded for the protocol."""
@@ -226,7 +226,7 @@ class CallChecker:
         ]
         self._others = None
 
-    def end(self, message: messages.Message) -> CallEnd:
+    def finish_call(self, message: messages.Message) -> CallEnd:
         """Check the message that ends the call, and return the broker's possible states.
 
         If the message is not allowed, the mismatch is recorded in `finding`.
@@ -255,7 +255,7 @@ class CallChecker:
         names = ("value",) if kind == "reply" else ("kind", "message")
         is_shown = self._is_shown and kind == "reply" and "state" in message
         messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
-        check_id(message, self._number)
+        check_message_id(message, self._number)
         if self.finding is None:
             if kind == "crash":
                 self._check_crash(message)
@@ -274,7 +274,7 @@ class CallChecker:
         kind, said = text(message["kind"], "kind"), text(message["message"], "message")
         if (
             kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
-        ) or self._accept_undocumented():
+        ) or self._accept_invalid_input():
             return
         self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
 
@@ -284,7 +284,7 @@ class CallChecker:
             return
         self._allow_other_orders()
         is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
-        if is_accepted or self._accept_undocumented():
+        if is_accepted or self._accept_invalid_input():
             return
         if self._may_reply_now():
             self._record_mismatch("fail/reply", observed, "answers what is not allowed")
@@ -316,7 +316,7 @@ class CallChecker:
             self._alive = kept
         return bool(kept)
 
-    def _accept_undocumented(self) -> bool:
+    def _accept_invalid_input(self) -> bool:
         """Return whether an argument has an undocumented type, so that any reply is allowed.
 
         Unless the call is a query, the state of the broker is unknown afterwards.
@@ -370,7 +370,7 @@ class CallChecker:
         ):
             return value
         told, world = value.view.view, self._world
-        log = world.as_log if told is world.authority else log_of(told)
+        log = world.as_log if told is world.authority else command_log(told)
         return CommandAnswer(value.reply, Installed(log))
 
 
@@ -399,7 +399,7 @@ def reordered_behaviours(
     return iter(list(others)) if is_asked else others
 
 
-def check_id(message: messages.Message, number: int) -> None:
+def check_message_id(message: messages.Message, number: int) -> None:
     """Raise MalformedError unless a message has the id `number`.
 
     An id of True is rejected explicitly, because Python treats it as equal to 1.

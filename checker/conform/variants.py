@@ -47,7 +47,7 @@ class Repairs:
         return bool(self.allowed or self.demanded)
 
     @property
-    def every(self) -> frozenset[str]:
+    def all_names(self) -> frozenset[str]:
         """All repairs, both allowed and demanded."""
         return self.allowed | self.demanded
 
@@ -59,11 +59,11 @@ class Repairs:
     @property
     def of_plane(self) -> frozenset[str]:
         """The repairs that change how the control plane applies commands."""
-        return self.every & OF_PLANE
+        return self.all_names & OF_PLANE
 
-    def waiving(self, names: Collection[str]) -> "Repairs":
+    def with_optional(self, names: Collection[str]) -> "Repairs":
         """Return a copy in which the named repairs are optional instead of required."""
-        return Repairs(self.every, self.demanded.difference(names))
+        return Repairs(self.all_names, self.demanded.difference(names))
 
 
 NONE = Repairs()
@@ -76,9 +76,9 @@ def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool])
     fails even when no repair is required.
     """
     names = [each for each in REPAIRS if each in repairs.demanded and _changes_call(each, op)]
-    if not names or not passes(repairs.waiving(names)):
+    if not names or not passes(repairs.with_optional(names)):
         return None
-    alone = (each for each in names if not passes(repairs.waiving({*names} - {each})))
+    alone = (each for each in names if not passes(repairs.with_optional({*names} - {each})))
     return REPAIRS[next(alone, names[0])]
 
 
@@ -114,7 +114,7 @@ def call_variants(
     has_topics = len(topics) > 1
     repaired = _repair_combinations(op, repairs)
     yield from (each for each in repaired if has_topics or each.bring is not forms.fetch_vnode)
-    if op == "put_cache" and "no-replay" in repairs.every:
+    if op == "put_cache" and "no-replay" in repairs.all_names:
         older = forms.maybe_newer_topics(front.view, as_view(args["view"]), world)
         subsets = (some for n in range(len(older)) for some in combinations(older, len(older) - n))
         yield from (_keep_topics_variant(repairs, some) for some in islice(subsets, MOST))
@@ -136,7 +136,7 @@ def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks
     last: tuple[Function, ...] = ()
-    if HORIZON in repairs.optional and STEADY not in repairs.every and not CALLS[op].is_query:
+    if HORIZON in repairs.optional and STEADY not in repairs.all_names and not CALLS[op].is_query:
         last = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
     found = [
         each._replace(changes=each.changes + last)
@@ -151,7 +151,7 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
 
     The reference's own comes first, then the alternatives from `forms_of_repairs.py`.
     """
-    names = repairs.every.difference(left_out)
+    names = repairs.all_names.difference(left_out)
     is_fetched = FETCH in names and _changes_call(FETCH, op)
     bring = forms.fetch_topic if is_fetched else None
     yield Variant(repair_wrappers(op, names), bring)
@@ -173,16 +173,16 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
 
 @cache
 def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
-    """Return a variant of a read that stops `above` offsets past the lowest allowed read limit."""
+    """Return a variant of a read that stops `above` offsets past the sealed or acknowledged end."""
     other = partial(forms.read_to_own_horizon, above)
-    changes = repair_wrappers(op, repairs.every)
+    changes = repair_wrappers(op, repairs.all_names)
     return Variant(tuple(other if e is reference.read_to_the_horizon else e for e in changes))
 
 
 @cache
 def _keep_topics_variant(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
     """Return the variant of `put_cache` that keeps the old view of these topics."""
-    changes = repair_wrappers("put_cache", repairs.every)
+    changes = repair_wrappers("put_cache", repairs.all_names)
     return Variant((*changes, partial(forms.put_cache_keeping, topics)))
 
 

@@ -98,12 +98,12 @@ def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...
     They may first fill the control plane. Then they open one or two brokers and make random calls.
     """
     chance, steps = walker.chance, walker.steps
-    ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of(kind)]
+    ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of_walk(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
     if walker.evenly():
         add_topic_history(walker)
     for broker in ("f1", "f2")[: chance.choice((1, 1, 2))]:
-        walker.add_step(BrokerCall(broker, "open", walker.options()))
+        walker.add_step(BrokerCall(broker, "open", walker.draw_options()))
         walker.brokers.append(broker)
         if "journal" in ops and walker.mostly():
             walker.add_step(BrokerCall(broker, "journal"))
@@ -118,7 +118,7 @@ def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...
     return tuple(steps)
 
 
-def profiles_of(kind: WalkKind) -> frozenset[Profile]:
+def profiles_of_walk(kind: WalkKind) -> frozenset[Profile]:
     """Return the profiles (groups of calls) that a random scenario of this kind draws from."""
     if kind == "mixed":
         return frozenset(PROFILES)
@@ -149,13 +149,13 @@ def add_sealed_segments(walker: Walker) -> None:
     start = Offset(0)
     for number in range(chance.choice((0, 1, 2, 3))):
         segment_id = vocabulary.SegmentId(range_id, vocabulary.Sequence(number))
-        replicas = walker.some_brokers()
+        replicas = walker.draw_brokers()
         register = commands.RegisterSegment(range_id, segment_id, replicas, start)
         walker.add_step(outer_event("authority_command", command=register))
-        records = walker.records()
+        records = walker.draw_records()
         append = outer_event("store_append", segment=segment_id, base_offset=start, records=records)
         walker.add_step(append)
-        stored = walker.end_of(segment_id, start) - start
+        stored = walker.stored_end(segment_id, start) - start
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
         seal = commands.SealSegment(segment_id, length, size, walker.now)
@@ -186,7 +186,7 @@ def draw_faults(walker: Walker, op: str) -> list[Injected]:
     return [FAULTS[kind](walker, at)]
 
 
-def command_fault(walker: Walker, at: int) -> Injected:
+def draw_command_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a call's command number `at` (from 0) to the control plane.
 
     The command times out, whether it was applied or not, or its reply refers to state that this
@@ -209,7 +209,7 @@ def command_fault(walker: Walker, at: int) -> Injected:
     return Injected("command", at, answer, walker.evenly())
 
 
-def replicate_fault(walker: Walker, at: int) -> Injected:
+def draw_append_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a call's append number `at` (from 0).
 
     The append fails, whether the batch was stored or not; or it lands at another offset; or it
@@ -225,7 +225,7 @@ def replicate_fault(walker: Walker, at: int) -> Injected:
     return Injected("replicate", at, answer, walker.evenly())
 
 
-def read_fault(walker: Walker, at: int) -> Injected:
+def draw_read_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a call's read number `at` (from 0): it fails, or returns no records."""
     answers = (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
     answer = walker.chance.choice(answers)
@@ -233,9 +233,9 @@ def read_fault(walker: Walker, at: int) -> Injected:
 
 
 FAULTS: Mapping[Kind, Callable[[Walker, int], Injected]] = {
-    "command": command_fault,
-    "replicate": replicate_fault,
-    "read": read_fault,
+    "command": draw_command_fault,
+    "replicate": draw_append_fault,
+    "read": draw_read_fault,
 }
 OFTEN: Mapping[Kind, int] = {"command": 1, "replicate": 2, "read": 1}
 """How often faults hit commands, appends and reads, relative to each other.
@@ -252,16 +252,16 @@ def add_outer_event(walker: Walker) -> None:
             walker.add_step(outer_event("snapshot", name=name))
             walker.remembered.add(name)
         case 1:
-            segment, start = walker.segment_and_start()
+            segment, start = walker.draw_segment_and_start()
             walker.add_step(outer_event("store_fence", segment=segment, start_offset=start))
         case 2:
-            segment, start = walker.segment_and_start()
+            segment, start = walker.draw_segment_and_start()
             append = outer_event(
-                "store_append", segment=segment, base_offset=start, records=walker.records()
+                "store_append", segment=segment, base_offset=start, records=walker.draw_records()
             )
             walker.add_step(append)
         case _:
-            walker.add_step(outer_event("authority_command", command=walker.command()))
+            walker.add_step(outer_event("authority_command", command=walker.draw_command()))
 
 
 if not TYPE_CHECKING:  # the type checker should still report a misspelt name

@@ -75,8 +75,10 @@ class PredictionEffects(environment.Environment):
             self.brought = (*self.brought, told)
         return after, reply
 
-    def way(self, operation: operations.Operation, front: Frontend, reply: object) -> Behaviour:
-        """Return the effects, reply and final state of a call that finished in this environment."""
+    def behaviour(
+        self, operation: operations.Operation, front: Frontend, reply: object
+    ) -> Behaviour:
+        """Bundle the requests made so far with a call's reply and final state as a `Behaviour`."""
         reply = operation.settle(as_transmitted(reply))
         return Behaviour(tuple(self.exchanges), reply, front, brought=self.brought)
 
@@ -100,7 +102,7 @@ def run_on_reference(
 ) -> Behaviour:
     """Run a call on the reference, and return its effects, its reply and the new frontend."""
     ahead = PredictionEffects(world, faults, now)
-    return ahead.way(operation, *operation.run(front, args, ahead))
+    return ahead.behaviour(operation, *operation.run(front, args, ahead))
 
 
 WAYS: Memoized[Behaviour] = Memoized(run_on_reference)
@@ -108,7 +110,7 @@ WAYS: Memoized[Behaviour] = Memoized(run_on_reference)
 
 
 def predict(asked: CallInput, front: Frontend, world: Backend) -> Behaviour:
-    """Return the reference's behaviour for a call, from the cache if possible."""
+    """Return what the reference does in a call (requests, reply, new state), with caching."""
     return WAYS(*asked, front, world)
 
 
@@ -152,7 +154,7 @@ def operation_in_order(
 def with_variant(
     operation: operations.Operation, variant: Variant, bring: "Function | None" = None
 ) -> operations.Operation:
-    """Return the operation wrapped in the repairs that `variant` holds.
+    """Return the operation with the repair wrappers of `variant` applied to it.
 
     `bring` computes the view after each command, unless `variant` has its own function for that.
     """
@@ -208,7 +210,7 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
-    """Yield each (remedy function, changed call) of a finding, if a frontend alone can fix it."""
+    """Yield (remedy function, changed call) for each call that a finding's remedy changes."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -329,7 +331,7 @@ def unrepaired_behaviours(
     """
     documented = foresee(asked, branch.front, world)
     found: list[tuple[RemediedCall, Behaviour]] = []
-    of_views = any(is_affected_by_remedy(each) for each in documented.exchanges)
+    of_views = any(may_mislead_view(each) for each in documented.exchanges)
     for each in alternative_calls(asked.operation.name, branch.front):
         if (of_views or not each.is_of_views) and each.can_differ(documented):
             other = foresee(asked._replace(operation=each.operation), branch.front, world)
@@ -362,8 +364,8 @@ def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
     return RemediedCall((), operations.operation_with(op, combine(chosen)))
 
 
-def is_affected_by_remedy(exchange: environment.RoundTrip) -> bool:
-    """Return whether an exchange is a command whose result a remedy for views could change.
+def may_mislead_view(exchange: environment.RoundTrip) -> bool:
+    """Return whether a request is a command after which the frontend's view may be wrong.
 
     It could if the command was refused, or is a split or merge that the frontend applies to its own
     view.
@@ -403,7 +405,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Return the ranges whose next offset, after a call, is known only from `produce_plan`."""
+    """Update `planned`, the ranges whose next offset only `produce_plan` has set, for a call."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -488,7 +490,7 @@ def allowed_read_results(
         for operation in allowed_operations(asked, front, world, repairs, effects):
             for knows in (None, front):
                 ahead = ReplayingStores(asked, world, heard, knows)
-                found.append(ahead.way(operation, *operation.run(front, asked.args, ahead)))
+                found.append(ahead.behaviour(operation, *operation.run(front, asked.args, ahead)))
         found.extend(
             Behaviour((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)
         )

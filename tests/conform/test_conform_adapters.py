@@ -41,7 +41,8 @@ def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None
     scenarios = [
         one
         for one in (*shipped_scenarios(), *walks(PROFILES, 2, 0))
-        if set(one.spoken_for) <= set(PROFILES) and not needs_missing_hash(bench.welcome(), one)
+        if set(one.reported_profiles) <= set(PROFILES)
+        and not needs_missing_hash(bench.welcome(), one)
     ]
 
     results = list(run_all(bench, scenarios, "L3", shrink=False))

@@ -185,12 +185,12 @@ def test_the_profile_defensive_selects_the_scenarios_with_such_inputs(tmp_path):
 def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
     first, worse = (results_of(faulty_broker_named(each)) for each in (listed_for, second))
     keys = {each.finding.key for each in first if each.finding}
-    by_place = {each.finding.key_by_place for each in first if each.finding}
+    by_place = {each.finding.general_key for each in first if each.finding}
     failed = {each.scenario.id for each in first if each.finding}
     further = [
         each
         for each in worse
-        if each.finding and each.finding.key_by_place in by_place and each.scenario.id not in failed
+        if each.finding and each.finding.general_key in by_place and each.scenario.id not in failed
     ]
 
     assert keys

@@ -12,7 +12,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.known_failures import KnownError, compare_with_known, read_known
 from malachi_model.checker.conform.mismatches import CallMismatch
-from malachi_model.checker.conform.reports.markdown import annotations, escape
+from malachi_model.checker.conform.reports.markdown import escape, github_annotations
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.selection import needs_random_scenarios
@@ -241,7 +241,7 @@ def test_what_is_unsupported_speaks_against_the_calls_that_are_lacking_alone() -
     mixed = walk("mixed", 0)
     passed = ScenarioResult(roll, "pass", "L3", 1)
     unsupported = ScenarioResult(mixed, "unsupported", None, 0, lacks=("cache",))
-    assert "roll" in mixed.spoken_for
+    assert "roll" in mixed.reported_profiles
 
     assert claim([passed, unsupported]) == "L3 roll"
 
@@ -325,7 +325,7 @@ def test_each_cause_has_an_annotation_and_at_most_ten_are_written(golden) -> Non
         for scenario in shipped_scenarios()[:2]
     )
 
-    lines = list(annotations(Summary("it", "L3", Rerun(), weighed)))
+    lines = list(github_annotations(Summary("it", "L3", Rerun(), weighed)))
 
     assert len(lines) == 10
     said = f"{ops[0]}%3A fail/reply%2C says 100%25%2C%0Anot%3A 99 (2 scenarios)"

@@ -168,7 +168,12 @@ def test_a_cause_shows_each_exception_once_and_counts_the_rest():
         FailingScenario(None, ShrunkFailure(replace(crash, text=text), ())) for text in "abacde"
     ]
 
-    assert FailureGroup("", tuple(shown)).crashes == ("a", "b", "c", "and 2 other exceptions")
+    assert FailureGroup("", tuple(shown)).crash_messages == (
+        "a",
+        "b",
+        "c",
+        "and 2 other exceptions",
+    )
 
 
 def test_the_one_line_of_an_adapter_that_gives_up_is_a_part_of_the_message(

@@ -20,7 +20,7 @@ from malachi_model.checker.conform.exhaustive import (
     required_views,
 )
 from malachi_model.checker.conform.faulty import faulty_broker_named
-from malachi_model.checker.conform.logged_views import log_of
+from malachi_model.checker.conform.logged_views import command_log
 from malachi_model.checker.conform.messages import Limits, Message
 from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
@@ -298,7 +298,7 @@ def test_a_view_with_a_hole_is_led_to_by_a_segment_that_is_removed() -> None:
         commands.DeleteSegment(segment(1)),
     )
 
-    log = log_of(told)
+    log = command_log(told)
 
     assert log is not None
     assert as_view(log) == told
@@ -312,9 +312,9 @@ def test_a_view_that_no_command_leads_to_has_no_log() -> None:
     twice = replace(metadata, segments=metadata.segments.set(segment(7), other))
     impossible = replace(told, vnodes=told.vnodes.update({vnodes.DEFAULT_VNODE: twice}))
 
-    assert log_of(impossible) is None
+    assert command_log(impossible) is None
     one = replace(collect_calls("overlap").transitions[0], before=Frontend(Options(()), impossible))
-    assert None in map(log_of, required_views([one]))
+    assert None in map(command_log, required_views([one]))
 
 
 @pytest.mark.slow_except(every=3)

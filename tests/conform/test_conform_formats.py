@@ -31,7 +31,7 @@ def timed(*, is_whole: bool) -> Summary:
 def test_a_sarif_file_keeps_to_the_schema_of_the_standard(is_whole: bool) -> None:
     schema = json.loads((SCHEMAS / "sarif-2.1.0.json").read_text("utf-8"))
 
-    log = json.loads(sarif.text(timed(is_whole=is_whole)))
+    log = json.loads(sarif.sarif_report(timed(is_whole=is_whole)))
 
     Draft202012Validator(schema, format_checker=FormatChecker()).validate(log)
     assert log["runs"][0]["results"]
@@ -41,7 +41,7 @@ def test_a_sarif_file_keeps_to_the_schema_of_the_standard(is_whole: bool) -> Non
 def test_a_junit_file_keeps_to_the_schema_of_jenkins(is_whole: bool, tmp_path: Path) -> None:
     path = tmp_path / "junit.xml"
 
-    junit.write(timed(is_whole=is_whole), path)
+    junit.write_junit(timed(is_whole=is_whole), path)
 
     XMLSchema(SCHEMAS / "junit-10.xsd").validate(path)
     assert 'time="0.243"' in path.read_text("utf-8")
@@ -51,13 +51,13 @@ def test_a_junit_file_keeps_to_the_schema_of_jenkins(is_whole: bool, tmp_path: P
 def test_a_page_of_html_has_no_error_of_a_parser(is_whole: bool) -> None:
     parser = HTMLParser()
 
-    parser.parse(page.html(timed(is_whole=is_whole)))
+    parser.parse(page.html_report(timed(is_whole=is_whole)))
 
     assert parser.errors == []
 
 
 def test_a_page_of_markdown_is_one_table_whose_cells_say_what_was_said() -> None:
-    tokens = MarkdownIt("commonmark").enable("table").parse(markdown.text(summary()))
+    tokens = MarkdownIt("commonmark").enable("table").parse(markdown.markdown_report(summary()))
 
     assert [each.type for each in tokens].count("table_open") == 1
     rows = [each.type for each in tokens].count("tr_open")

@@ -142,8 +142,8 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
 def test_who_hashes_as_the_source_does_is_asked_nothing() -> None:
     knowledge = OracleAnswers(Capabilities())
 
-    one, blank, foresee = knowledge.of((Broker("b1"),))
-    _, same, again = knowledge.of((Broker("b2"),))
+    one, blank, foresee = knowledge.begin_run((Broker("b1"),))
+    _, same, again = knowledge.begin_run((Broker("b2"),))
 
     assert (same, again) == (blank, foresee)
     assert one.universe == (Broker("b1"),)

@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.diagnosis import diagnose
+from malachi_model.checker.conform.diagnosis import find_shared_defects
 from malachi_model.checker.conform.known_failures import compare_with_known
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.reports.summary import group_by_cause
@@ -67,7 +67,7 @@ def test_each_of_its_faults_is_told_once(played, golden) -> None:
     ]
     weighed = [compare_with_known(each, {}, date(2027, 1, 1)) for each in results]
 
-    causes = group_by_cause(weighed, diagnose(results, "L3"))
+    causes = group_by_cause(weighed, find_shared_defects(results, "L3"))
 
     assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
     golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])

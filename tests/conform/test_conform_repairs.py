@@ -33,7 +33,7 @@ def with_repairs(*names, **more):
 
 
 def statuses(bench):
-    return {each.hole: each.status for each in hole_verdicts(bench.probe("L3"))}
+    return {each.hole: each.status for each in hole_verdicts(bench.detect_repairs("L3"))}
 
 
 def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
@@ -43,7 +43,7 @@ def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
 @pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("name", [each for each in REPAIRS if each not in OUTSIDE])
 def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
-    found = with_repairs(name).probe("L1")
+    found = with_repairs(name).detect_repairs("L1")
 
     assert found.repairs == {*with_dependencies([name])}
     assert {*found.seen.values()} == {"repaired", "documented"}
@@ -62,7 +62,7 @@ def test_a_hole_is_closed_by_its_repairs_alone():
 
 def test_a_closed_hole_names_its_finding_that_needs_another_repair():
     def reason(*repairs):
-        found = hole_verdicts(with_repairs(*repairs).probe("L3"))
+        found = hole_verdicts(with_repairs(*repairs).detect_repairs("L3"))
         return next(each.reason for each in found if each.hole == "uncommitted-read")
 
     assert "F31 also needs fetch-topic" in reason("read-horizon")
@@ -93,19 +93,19 @@ def test_a_broker_with_all_repairs_passes_unasked():
 def test_repairs_do_not_excuse_a_defect(name, repairs):
     broker = faulty_broker_named(name)
     bench = bench_of(broker.adapter(repairs if name in {"D03", "D09"} else ()))
-    bench.probe("L3")
+    bench.detect_repairs("L3")
     telling = (each for each in shipped_scenarios() if each.ops & broker.calls.keys())
 
     assert any(bench.play(each, each.steps, "L3").finding for each in telling)
 
 
 def test_a_broker_that_replays_nothing_has_no_repair_unless_it_fetches():
-    assert bench_of(faulty_broker_named("D34").adapter()).probe("L3").repairs == set()
+    assert bench_of(faulty_broker_named("D34").adapter()).detect_repairs("L3").repairs == set()
 
 
 def test_the_messages_of_a_repaired_broker_fit_the_schema():
     bench = with_repairs(*EVERY, keep_lines=True)
-    bench.probe("L3")
+    bench.detect_repairs("L3")
 
     played = [bench.play(each.scenario, each.scenario.steps, "L3") for each in probes()[3:6]]
 

@@ -74,7 +74,7 @@ def summary(*, is_whole: bool = True) -> Summary:
 def test_a_junit_file_counts_what_it_holds_and_every_case_has_what_readers_ask_for(
     tmp_path: Path,
 ) -> None:
-    junit.write(summary(), tmp_path / "junit")
+    junit.write_junit(summary(), tmp_path / "junit")
 
     suites = ET.parse(tmp_path / "junit").getroot()  # noqa: S314 # our own file
     (suite,) = suites
@@ -103,12 +103,12 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
     golden("conform run", said)
     for is_whole in (False, True):
         told = summary(is_whole=is_whole)
-        junit.write(told, tmp_path / "junit")
-        log = json.loads(sarif.text(told))["runs"][0]
+        junit.write_junit(told, tmp_path / "junit")
+        log = json.loads(sarif.sarif_report(told))["runs"][0]
         texts = (
             "\n".join(terminal.report_lines(told)),
-            markdown.text(told),
-            page.html(told),
+            markdown.markdown_report(told),
+            page.html_report(told),
             (tmp_path / "junit").read_text(),
             json.dumps(log["invocations"]),
         )
@@ -120,7 +120,7 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
 
 
 def test_a_sarif_file_has_what_the_standard_and_github_require() -> None:
-    log = json.loads(sarif.text(summary(is_whole=False)))
+    log = json.loads(sarif.sarif_report(summary(is_whole=False)))
 
     assert log["version"] == "2.1.0"
     (only,) = log["runs"]
@@ -171,7 +171,7 @@ def test_a_result_of_sarif_lies_in_a_file_of_the_repository(
     written = replace(found, result=replace(found.result, scenario=scenario))
 
     def place(*weighed: CheckedResult) -> list[object]:
-        log = json.loads(sarif.text(Summary("it", "L3", Rerun(), weighed, files=files)))
+        log = json.loads(sarif.sarif_report(Summary("it", "L3", Rerun(), weighed, files=files)))
         places = [each["locations"][0] for each in log["runs"][0]["results"]]
         assert len(places) == 1
         return [each["physicalLocation"] for each in places]
@@ -205,7 +205,7 @@ class Page(HTMLParser):
 def test_a_page_of_html_stands_alone_and_shows_what_was_said_as_text() -> None:
     written = Page()
 
-    written.feed(page.html(summary()))
+    written.feed(page.html_report(summary()))
 
     assert written.open == []
     assert written.links
@@ -261,7 +261,7 @@ def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
 
 
 def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
-    lines = markdown.text(summary()).splitlines()
+    lines = markdown.markdown_report(summary()).splitlines()
 
     rows = [line for line in lines if line.startswith("| ")]
     assert len(rows) == 2 + 4
@@ -283,7 +283,7 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
         for at in range(3_001)
     ]
 
-    text = markdown.text(Summary("it", "L3", Rerun(), tuple(several)))
+    text = markdown.markdown_report(Summary("it", "L3", Rerun(), tuple(several)))
 
     size = len(text.encode())
     assert 1_020 * 1_024 < size <= 1_024 * 1_024
@@ -292,7 +292,7 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
 
 
 def test_an_annotation_is_one_command_whatever_was_said() -> None:
-    lines = list(markdown.annotations(summary()))
+    lines = list(markdown.github_annotations(summary()))
 
     assert [line.split()[0] for line in lines] == [
         *["::error"] * 4,
@@ -306,12 +306,12 @@ def streamed(path: Path, run: Summary) -> Path:
     stream = event_stream.Writer(path, run.implementation, run.level)
     for place in reversed(range(len(run.weighed))):
         stream.add(place, run.weighed[place])
-    stream.end(run)
+    stream.finish(run)
     return path
 
 
 def test_a_stream_of_events_reads_back(tmp_path: Path) -> None:
-    stream = event_stream.read(streamed(tmp_path / "events", summary()))
+    stream = event_stream.read_events(streamed(tmp_path / "events", summary()))
 
     assert len(stream.results) == 7
     assert stream.footer["exit"] == Exit.BROKEN

@@ -155,7 +155,9 @@ def test_a_shell_reads_random_words_as_they_were() -> None:
 
 
 def test_a_name_that_looks_like_a_pattern_means_itself() -> None:
-    assert Rerun((), ("--reference",)).of("a[1]*").endswith("--only 'a[[]1][*]' --reference")
+    assert (
+        Rerun((), ("--reference",)).command_for("a[1]*").endswith("--only 'a[[]1][*]' --reference")
+    )
 
 
 def no_adapter(told: str, *lines: str) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.conform.channel import InProcess, transcript
-from malachi_model.checker.conform.coverage import coverage
+from malachi_model.checker.conform.channel import InProcess, format_transcript
+from malachi_model.checker.conform.coverage import measure_coverage
 from malachi_model.checker.conform.diagnosis import (
     CatchingScenario,
     catching_scenarios,
@@ -81,7 +81,7 @@ def test_a_scenario_of_a_profile_makes_only_its_calls_and_those_of_core_and_plan
         profile = scenario.id.split("-")[0]
         if profile != "cross":
             assert scenario.called_profiles <= {"core", "plan", profile}, scenario.id
-            assert scenario.spoken_for == (profile,), scenario.id
+            assert scenario.reported_profiles == (profile,), scenario.id
 
 
 @pytest.mark.slow_except(every=2)
@@ -214,7 +214,7 @@ def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
 
 @pytest.mark.slow
 def test_the_scenarios_cover_calls_answers_and_what_a_frontend_can_refuse() -> None:
-    clauses, functions, errors, answers = coverage(shipped_scenarios())
+    clauses, functions, errors, answers = measure_coverage(shipped_scenarios())
 
     assert len(clauses.found) >= 202
     assert functions.missing == ()
@@ -227,7 +227,7 @@ def test_coverage_names_what_is_missing() -> None:
         each for each in shipped_scenarios() if each.id == "core-a-topic-is-created-with-one-range"
     ]
 
-    functions = coverage(only)[1]
+    functions = measure_coverage(only)[1]
 
     assert functions.missing
     assert f"functions: {len(only[0].ops)} of 43" in list(functions.lines())
@@ -260,7 +260,7 @@ def test_a_walk_reads_back_from_the_case_that_it_is_written_as(profile: Profile)
 
 TRANSCRIPT = """
 import sys
-from malachi_model.checker.conform.channel import InProcess, transcript
+from malachi_model.checker.conform.channel import InProcess, format_transcript
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.conform.serving import reference_adapter
@@ -269,7 +269,7 @@ bench = Bench(lambda: InProcess(reference_adapter()), Limits(), keep_lines=True)
 for kind in ("cache", "heal", "mixed"):
     scenario = walk(kind, 7)
     played = bench.play(scenario, scenario.steps, "L3")
-    sys.stdout.buffer.write(transcript(played.lines))
+    sys.stdout.buffer.write(format_transcript(played.lines))
 """
 
 
@@ -296,7 +296,7 @@ def test_a_walk_may_be_kept_as_a_transcript() -> None:
     bench.keep_lines = True
     scenario = walk("core", 0)
 
-    lines = transcript(bench.play(scenario, scenario.steps, "L3").lines)
+    lines = format_transcript(bench.play(scenario, scenario.steps, "L3").lines)
 
     assert lines.startswith(
         b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n> {"type":"call"'

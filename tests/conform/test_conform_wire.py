@@ -3,7 +3,7 @@
 import jsonschema_rs
 import pytest
 
-from malachi_model.checker.conform.channel import InProcess, RecordingChannel, transcript
+from malachi_model.checker.conform.channel import InProcess, RecordingChannel, format_transcript
 from malachi_model.checker.conform.messages import (
     Capabilities,
     Message,
@@ -226,7 +226,7 @@ def test_every_message_of_a_run_keeps_the_published_schema() -> None:
 def test_a_transcript_is_the_lines_with_who_said_them() -> None:
     lines = [(">", {"type": "reset", "id": 1}), ("<", {"type": "ready", "id": 1})]
 
-    assert transcript(lines) == b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n'  # type: ignore[arg-type] # literals
+    assert format_transcript(lines) == b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n'  # type: ignore[arg-type] # literals
 
 
 def test_a_state_is_read_part_by_part() -> None:
@@ -234,15 +234,15 @@ def test_a_state_is_read_part_by_part() -> None:
     channel = InProcess(adapter)
     session = AdapterSession(channel, greet(channel, QUICK), new_backend("raft"))
     session.run((opened(), created(), produced(b"a")))
-    [front] = session.fronts("f1")
+    [front] = session.possible_frontends("f1")
     term = state.encode(state_of(front))
 
-    found = StateReader({"journal"}).read({**state.encode(state_of(front))})  # type: ignore[dict-item] # an object
+    found = StateReader({"journal"}).decode({**state.encode(state_of(front))})  # type: ignore[dict-item] # an object
 
     assert state.decode(term, "state") == state_of(front)
     assert set(found) == set(PARTS) - {"journal"}
     with pytest.raises(MalformedError):
-        StateReader().read({"offsets": {"#map": []}})
+        StateReader().decode({"offsets": {"#map": []}})
 
 
 def test_a_view_that_is_told_as_a_log_is_the_view() -> None:

@@ -44,7 +44,7 @@ class Wired:
 
     def close(self) -> None:
         """Say goodbye."""
-        self._streams.notify(BYE)
+        self._streams.send_without_reply(BYE)
         self._thread.join()
         for file in self._files:
             file.close()
@@ -98,7 +98,9 @@ def judged(
 
 def claim(results):
     """What results show, by profile."""
-    return format_claim((each.level, each.lacks or each.scenario.spoken_for) for each in results)
+    return format_claim(
+        (each.level, each.lacks or each.scenario.reported_profiles) for each in results
+    )
 
 
 def run_all(bench, scenarios, level, *, shrink=True):

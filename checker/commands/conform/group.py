@@ -20,7 +20,7 @@ from malachi_model.checker.commands.observe.trace import trace
 from malachi_model.checker.commands.options import StrictGroup, repair_options
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import AdapterSpec
-from malachi_model.checker.conform.coverage import coverage
+from malachi_model.checker.conform.coverage import measure_coverage
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.diagnosis import earliest_catch as where_caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
@@ -28,7 +28,7 @@ from malachi_model.checker.conform.known_failures import KnownError, read_known,
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports import event_stream
-from malachi_model.checker.conform.reports.event_stream import read
+from malachi_model.checker.conform.reports.event_stream import read_events
 from malachi_model.checker.conform.reports.summary import claim_in_words, shell_command
 from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
@@ -97,7 +97,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
     """Check that the adapter PROGRAM starts, opens a frontend and creates a topic."""
     limits = replace(Limits(), start_ms=start_ms)
     adapter = AdapterSpec(argv, tcp=tcp)
-    bench = adapter.bench(limits)
+    bench = adapter.new_bench(limits)
     try:
         welcome = bench.welcome()
         said = f"{welcome.implementation}: {len(welcome.ops)} of {len(OPERATIONS)} calls"
@@ -155,13 +155,13 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
             say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){hole}")
         return Exit.OK
     if is_covered:
-        for kind in coverage(shipped_scenarios()):
+        for kind in measure_coverage(shipped_scenarios()):
             for line in kind.lines():
                 say(line)
         return Exit.OK
     for scenario in shipped_scenarios():
         clauses = ", ".join(scenario.clauses)
-        say(f"{scenario.id:<60} {'+'.join(scenario.spoken_for):<18} {clauses}")
+        say(f"{scenario.id:<60} {'+'.join(scenario.reported_profiles):<18} {clauses}")
     for profile in PROFILES:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
         say(f"{profile}: {', '.join(ops)}")
@@ -243,7 +243,7 @@ def diff_command(before: Path, after: Path) -> int:
     no scenario was judged in both; 5 the files hold no results.
     """
     try:
-        old, new = read(before), read(after)
+        old, new = read_events(before), read_events(after)
     except event_stream.EventsError as error:
         raise CommandError(str(error)) from None
     if not old.results and not new.results:

@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from malachi_model.checker.commands.options import repair_options
 from malachi_model.checker.conform import configuration, known_failures, parallel, selection
-from malachi_model.checker.conform.channel import ChannelError, transcript
+from malachi_model.checker.conform.channel import ChannelError, format_transcript
 from malachi_model.checker.conform.configuration import NAMES_ADAPTER, AdapterSpec, is_file
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive_suite
@@ -129,7 +129,7 @@ def write_report_files(
 def terminal_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     """Yield the lines of the terminal report, with annotations under GitHub Actions."""
     if os.environ.get("GITHUB_ACTIONS") == "true":
-        yield from markdown.annotations(summary)
+        yield from markdown.github_annotations(summary)
     yield from terminal.report_lines(summary, is_verbose=is_verbose)
 
 
@@ -138,22 +138,22 @@ def report_writers(
 ) -> Iterator[tuple[Path, Callable[[Path], object]]]:
     """Yield the path of each requested report, with the function that writes it."""
     ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
-        (reports.events_path, lambda _: stream.end(summary)),
-        (reports.markdown_path, lambda path: write_report(path, markdown.text(summary))),
-        (reports.sarif_path, lambda path: write_report(path, sarif.text(summary))),
+        (reports.events_path, lambda _: stream.finish(summary)),
+        (reports.markdown_path, lambda path: write_report(path, markdown.markdown_report(summary))),
+        (reports.sarif_path, lambda path: write_report(path, sarif.sarif_report(summary))),
         (
             reports.transcript_path,
             lambda path: path.write_bytes(b"".join(transcript_chunks(summary))),
         ),
-        (reports.junit_path, lambda path: junit.write(summary, path)),
-        (reports.html_path, lambda path: write_report(path, page.html(summary))),
+        (reports.junit_path, lambda path: junit.write_junit(summary, path)),
+        (reports.html_path, lambda path: write_report(path, page.html_report(summary))),
         (reports.save, lambda path: save_failures(path, summary)),
         (
             reports.write_known,
             lambda path: write_report(
                 path,
                 known_failures.known_failures_toml(
-                    summary.weighed, summary.mistakes, earlier.known, earlier.today
+                    summary.weighed, summary.shared_defects, earlier.known, earlier.today
                 ),
             ),
         ),
@@ -172,7 +172,7 @@ def transcript_chunks(summary: Summary) -> Iterator[bytes]:
     """Yield the message transcript of each scenario, or of its smallest failing run."""
     for each in summary.weighed:
         yield f"# {each.result.scenario.id}\n".encode()
-        yield transcript(each.result.lines)
+        yield format_transcript(each.result.lines)
 
 
 def save_failures(folder: Path, summary: Summary) -> None:
@@ -313,15 +313,15 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     refuse_unknown_scopes(asked.scopes)
     known = selection.load_known_failures(asked.known_path)
     before = EarlierKnown((*known, *read_earlier_known(asked.reports.write_known)), today())
-    every = asked.available()
+    every = asked.available_scenarios()
     selection.check_known_names(known, every)
-    make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.need_messages)
+    make = partial(asked.adapter.new_bench, asked.limits, keep_lines=asked.reports.need_messages)
     bench = make()
     try:
         with parallel.infrequent_gc():
             found = play_selected(asked, bench, make, every, known_failures.index_entries(known))
     except StartError as error:
-        nothing = empty_results(asked, error, len(asked.chosen(every)))
+        nothing = empty_results(asked, error, len(asked.select(every)))
         write_report_files(asked.reports, *nothing, before)
         raise start_error(error) from None
     finally:
@@ -441,7 +441,7 @@ def play_selected(
         exhaustive_suite(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes
     ]
     every = [one for each in exhausted for one in each.scenarios]
-    scenarios = [*asked.chosen(available), *(one for one in every if id_matches(one, asked.only))]
+    scenarios = [*asked.select(available), *(one for one in every if id_matches(one, asked.only))]
     left_out = [one.id for one in scenarios if needs_missing_hash(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
     found: dict[int, known_failures.CheckedResult] = {}
@@ -457,7 +457,7 @@ def play_selected(
                 if show is not None:
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
         if not asked.only and any(each.result.outcome == "pass" for each in found.values()):
-            probed = bench.probe(level)
+            probed = bench.detect_repairs(level)
         hashes += detect_wrong_hashes(bench, [each.result for each in found.values()], level)
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
@@ -473,7 +473,7 @@ def play_selected(
         len(scenarios) - len(weighed),
         setup_files(asked),
         str(trouble) if isinstance(trouble, StartError) else "",
-        asked.unmatched([*available, *every]) if scenarios else (),
+        asked.unmatched_options([*available, *every]) if scenarios else (),
         asked.repairs,
         probed,
         tuple(hashes),
@@ -490,11 +490,14 @@ def with_demanded_repairs(
     If the frontend lacks a repair, only the scenario that tests for that repair fails. The other
     scenarios do not require it.
     """
-    if not asked.demanded:
+    if not asked.required_repairs:
         return scenarios
     probed = {name for each in scenarios for name in each.demanded}
-    lacking = {name for name in probed if not bench.probe(level).has(name)}
-    return [replace(each, demanded=each.demanded | asked.demanded - lacking) for each in scenarios]
+    lacking = {name for name in probed if not bench.detect_repairs(level).has_repair(name)}
+    return [
+        replace(each, demanded=each.demanded | asked.required_repairs - lacking)
+        for each in scenarios
+    ]
 
 
 def empty_results(

@@ -360,7 +360,7 @@ def start_adapter(
     adapter: AdapterSpec, limits: Limits, repairs: Collection[str], stack: ExitStack
 ) -> AdapterMember:
     """Start an adapter, and check that it has the calls that a cluster needs."""
-    bench = adapter.bench(limits)
+    bench = adapter.new_bench(limits)
     stack.callback(bench.close)
     try:
         remote = AdapterMember(bench, repairs)

@@ -53,7 +53,7 @@ def error(tag: str, value: object = ()) -> Tag:
 
 
 def maybe(value: object) -> Some | None:
-    """Wrap an optional value for encoding."""
+    """Wrap a value in `Some` so that it is encoded as optional; None stays None."""
     return None if value is None else Some(value)
 
 
@@ -261,7 +261,7 @@ def ids_in_state(view: Message, kind: str, state: str) -> list[Any]:
     return sorted(one for one, found in view[kind].items() if found["state"] == state)
 
 
-def head_of(view: Message, range_id: Any) -> Any:  # noqa: ANN401 # an id, or none
+def active_segment(view: Message, range_id: Any) -> Any:  # noqa: ANN401 # an id, or none
     """Return the id of a range's active segment in a view, or None."""
     active = ids_in_state(view, "segments", "active")
     return next((one for one in active if one[0] == range_id), None)
@@ -290,7 +290,7 @@ def register_segment(view: Message, args: Message, now: int) -> Message:
     listed = [one for one in view["segments"].values() if one["range_id"] == owner]
     ends = [one["start_offset"] + one["length"] for one in listed if one["length"] is not None]
     is_open = is_active(view, owner) and new not in view["segments"]
-    if not is_open or head_of(view, owner) is not None or (ends and start != max(ends)):
+    if not is_open or active_segment(view, owner) is not None or (ends and start != max(ends)):
         return view
     opened = {
         "range_id": owner,
@@ -327,7 +327,7 @@ def delete_segment(view: Message, args: Message, _now: int) -> Message:
 def split_range(view: Message, args: Message, _now: int) -> Message:
     """Return the view with a range replaced by its two halves; unchanged if it cannot be split."""
     parent_id = args["range_id"]
-    if not is_active(view, parent_id) or head_of(view, parent_id) is not None:
+    if not is_active(view, parent_id) or active_segment(view, parent_id) is not None:
         return view
     parent = view["ranges"][parent_id]
     start, end = parent["key_start"], parent["key_end"]
@@ -342,7 +342,7 @@ def split_range(view: Message, args: Message, _now: int) -> Message:
 def merge_ranges(view: Message, args: Message, _now: int) -> Message:
     """Return the view with two buddy ranges replaced by their union; unchanged if refused."""
     ids = [args["first"], args["second"]]
-    if not all(is_active(view, one) and head_of(view, one) is None for one in ids):
+    if not all(is_active(view, one) and active_segment(view, one) is None for one in ids):
         return view
     first, second = (view["ranges"][one] for one in ids)
     size = first["key_end"] - first["key_start"]
@@ -387,7 +387,7 @@ MACHINE: Mapping[str, Callable[[Message, Message, int], Message]] = {
 }
 
 
-def apply(view: Message, command: Tag, now: int) -> Message:
+def apply_command(view: Message, command: Tag, now: int) -> Message:
     """Return the view after a command; unchanged if it is refused or its topic is migrating."""
     args = command.value
     owner = args.get("segment_id", (args.get("range_id", args.get("first")),))[0]
@@ -404,7 +404,7 @@ def send_command(broker: Broker, tag: str, args: Message, effects: Effects) -> t
     answer = effects.ask("command", {"command": command})
     match answer["view"]:
         case Tag("apply"):
-            view = apply(broker.view, command, effects.now)
+            view = apply_command(broker.view, command, effects.now)
         case Tag("set", told):
             view = only_vnode(told)
         case _:
@@ -447,14 +447,14 @@ def place_replicas(broker: Broker, segment_id: Any, effects: Effects) -> Any:  #
     return [entry[3] for entry in chosen]
 
 
-def raise_to(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
+def with_at_least(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
     """Return a copy of a dict of numbers with the value of `key` raised to at least `floor`."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
     """Return the broker with `head` as a range's head, and the next sequence number above it."""
-    sequences = raise_to(broker.sequences, range_id, head["id"][1] + 1)
+    sequences = with_at_least(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
 
@@ -463,12 +463,12 @@ def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 
 
     Return None if the view lists no active segment that has replicas.
     """
-    listed = head_of(broker.view, range_id)
+    listed = active_segment(broker.view, range_id)
     found = broker.view["segments"].get(listed)
     if found is None or not found["replica_set"]:
         return None
     start, replicas = found["start_offset"], found["replica_set"]
-    seated = broker._replace(offsets=raise_to(broker.offsets, range_id, start))
+    seated = broker._replace(offsets=with_at_least(broker.offsets, range_id, start))
     head = {"id": listed, "start_offset": start, "bytes": 0, "replica_set": replicas}
     return with_head(seated, range_id, head)
 
@@ -524,7 +524,7 @@ def route_records(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # group
     return sorted(groups.items())
 
 
-def size_of(record: Message) -> int:
+def record_size(record: Message) -> int:
     """Return the size of an encoded record in bytes."""
     headers = sum(8 + len(name) + len(value) for name, value in record["headers"])
     return 39 + len(record["key"] or b"") + len(record["value"]) + headers
@@ -536,15 +536,15 @@ def add_batch_size(broker: Broker, range_id: Any, records: list[Message]) -> Bro
     If the segment is now full, note that it must be rolled.
     """
     head = broker.heads[range_id]
-    total = head["bytes"] + sum(size_of(record) for record in records)
+    total = head["bytes"] + sum(record_size(record) for record in records)
     counted = broker._replace(heads={**broker.heads, range_id: {**head, "bytes": total}})
     if total < broker.options["segment_max_bytes"] or range_id in broker.rolling:
         return counted
-    owed = roll_of(range_id, head["id"], head)
+    owed = new_roll(range_id, head["id"], head)
     return counted._replace(rolling={**broker.rolling, range_id: owed})
 
 
-def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: ANN401 # ids
+def new_roll(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: ANN401 # ids
     """Build a roll (a request to close a segment) whose fence has not been sent yet."""
     return {
         "range_id": range_id,
@@ -555,18 +555,18 @@ def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: 
     }
 
 
-def records_out(records: list[Message]) -> list[Message]:
+def wrap_records(records: list[Message]) -> list[Message]:
     """Return the records with their optional fields, key and offset, wrapped for encoding."""
-    return [optional_out(each, "key", "offset") for each in records]
+    return [wrap_optional(each, "key", "offset") for each in records]
 
 
-def roll_out(roll: Message) -> Message:
+def wrap_roll(roll: Message) -> Message:
     """Return a roll with its optional field `fence_sent_at` wrapped for encoding."""
-    return optional_out(roll, "fence_sent_at")
+    return wrap_optional(roll, "fence_sent_at")
 
 
 def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Replicate the records range by range, and stop at the first batch that fails."""
+    """Append records to their ranges; return their offsets, or the first error."""
     groups = route_records(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
@@ -578,13 +578,13 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
         head = found.heads[range_id]
         batch = {"primary": head["replica_set"][0], "segment": head["id"]}
         batch |= {"replica_set": head["replica_set"], "base_offset": head["start_offset"]}
-        reply = effects.ask("replicate", {**batch, "records": records_out(records)})
+        reply = effects.ask("replicate", {**batch, "records": wrap_records(records)})
         if reply.tag == "error":
             if reply.value.tag == "sealed":
                 broker = learn_of_seal(broker, range_id, head["id"], reply.value.value)
             return broker, reply
         last = reply.value
-        found = found._replace(offsets=raise_to(found.offsets, range_id, last + 1))
+        found = found._replace(offsets=with_at_least(found.offsets, range_id, last + 1))
         broker = add_batch_size(found, range_id, records)
         first = last - len(records) + 1
         placements.append({"range_id": range_id, "first": first, "last": last})
@@ -611,7 +611,7 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
                 "segment_id": head["id"],
                 "replica_set": head["replica_set"],
                 "base_offset": head["start_offset"],
-                "records": records_out(records),
+                "records": wrap_records(records),
                 "first": first,
                 "last": last,
                 "count": len(records),
@@ -633,11 +633,13 @@ def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> B
     if not (is_head or is_owed):
         return broker
     if head is not None and head["id"] > segment_id:
-        return broker._replace(rolling=without(broker.rolling, range_id, "segment_id", segment_id))
+        return broker._replace(
+            rolling=drop_entry(broker.rolling, range_id, "segment_id", segment_id)
+        )
     return continue_after_seal(broker, range_id, segment_id, end)
 
 
-def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
+def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
     """Return a copy of `entries` without `key` if its `field` is `segment_id`; else `entries`."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
@@ -649,16 +651,16 @@ def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int
 
     The broker no longer appends to that segment, and no longer has to roll it.
     """
-    heads = without(broker.heads, range_id, "id", segment_id)
-    rolling = without(broker.rolling, range_id, "segment_id", segment_id)
+    heads = drop_entry(broker.heads, range_id, "id", segment_id)
+    rolling = drop_entry(broker.rolling, range_id, "segment_id", segment_id)
     return broker._replace(heads=heads, rolling=rolling, offsets={**broker.offsets, range_id: end})
 
 
 def drop_roll(broker: Broker, roll: Message) -> Broker:
     """Return the broker after it drops a pending roll and stops waiting for its fence."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
-    rolling = without(broker.rolling, range_id, "segment_id", segment_id)
-    fencing = without(broker.fencing, range_id, "segment_id", segment_id)
+    rolling = drop_entry(broker.rolling, range_id, "segment_id", segment_id)
+    fencing = drop_entry(broker.fencing, range_id, "segment_id", segment_id)
     return broker._replace(rolling=rolling, fencing=fencing)
 
 
@@ -682,7 +684,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
     elif reply != OK:
         return broker, error("unexpected_seal_reply", reply.value or reply.tag)
     done = continue_after_seal(told, range_id, segment_id, start + length)
-    fencing = without(done.fencing, range_id, "segment_id", segment_id)
+    fencing = drop_entry(done.fencing, range_id, "segment_id", segment_id)
     return done._replace(fencing=fencing), OK
 
 
@@ -712,7 +714,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
     rolling = broker.rolling | {roll["range_id"]: roll for roll in sent}
     marks = {roll["range_id"]: {"segment_id": roll["segment_id"], "sent_at": now} for roll in sent}
     marked = broker._replace(rolling=rolling, fencing=broker.fencing | marks)
-    return marked, [roll_out(roll) for roll in sent]
+    return marked, [wrap_roll(roll) for roll in sent]
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
@@ -721,8 +723,8 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
         range_id = segment["range_id"]
         is_open = segment["state"] == "active" and segment["replica_set"]
         if is_open and not is_sealed(broker, segment_id):
-            sequences = raise_to(broker.sequences, range_id, segment_id[1] + 1)
-            rolling = {range_id: roll_of(range_id, segment_id, segment)} | broker.rolling
+            sequences = with_at_least(broker.sequences, range_id, segment_id[1] + 1)
+            rolling = {range_id: new_roll(range_id, segment_id, segment)} | broker.rolling
             broker = broker._replace(sequences=sequences, rolling=rolling)
     return broker, OK
 
@@ -733,7 +735,7 @@ def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broke
     That is the active segment in the view, or else the segment that the broker has cached.
     """
     range_id = args["range"]
-    listed = head_of(broker.view, range_id)
+    listed = active_segment(broker.view, range_id)
     if listed is not None:
         held, segment_id = broker.view["segments"][listed], listed
     else:
@@ -741,7 +743,7 @@ def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broke
         segment_id = None if held is None else held["id"]
     if held is None or not held["replica_set"] or is_sealed(broker, segment_id):
         return broker, None
-    return broker, maybe(roll_out(roll_of(range_id, segment_id, held)))
+    return broker, maybe(wrap_roll(new_roll(range_id, segment_id, held)))
 
 
 def is_awaited(broker: Broker, range_id: Any, args: Message) -> bool:  # noqa: ANN401 # an id
@@ -771,12 +773,12 @@ def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
     head = broker.heads.get(args["range"])
     if head is None or head["id"] != args["segment"]:
         return broker, OK
-    raised_to = raise_to(broker.offsets, args["range"], args["last"] + 1)
+    raised_to = with_at_least(broker.offsets, args["range"], args["last"] + 1)
     return broker._replace(offsets=raised_to), OK
 
 
-def serving_segment(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
-    """Return (rank, id, segment, read offset) of the segment at or after an offset, or None."""
+def segment_to_read(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
+    """Find the segment at or after an offset: (sort key, id, segment, read offset), or None."""
     segments = broker.view["segments"].items()
     listed = sorted((one, each) for one, each in segments if each["range_id"] == range_id)
     best = None
@@ -797,7 +799,7 @@ def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker,
         return broker, error("invalid_argument")
     if not 0 <= offset < broker.offsets.get(range_id, 0):
         return broker, Tag("eof")
-    found = serving_segment(broker, range_id, offset)
+    found = segment_to_read(broker, range_id, offset)
     if found is None:
         return broker, Tag("eof")
     _, segment_id, segment, at = found
@@ -807,7 +809,7 @@ def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker,
         most = min(most, segment["start_offset"] + (segment["length"] or 0) - at)
     asked = {"primary": segment["replica_set"][0], "segment": segment_id}
     reply = effects.ask("read", {**asked, "offset": at, "max": most})
-    return broker, Tag("ok", records_out(reply.value)) if reply.tag == "ok" else reply
+    return broker, Tag("ok", wrap_records(reply.value)) if reply.tag == "ok" else reply
 
 
 def open_broker(_broker: Broker | None, args: Message, _effects: Effects) -> tuple[Any, Any]:
@@ -857,67 +859,67 @@ def encode_cached(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part
     return found[1]
 
 
-def topics_out(topics: Message) -> Table:
+def wrap_topics(topics: Message) -> Table:
     """Wrap a view's topics so that `write` encodes them as a map."""
     return Table({name: {**each, "policy": maybe(each["policy"])} for name, each in topics.items()})
 
 
-def segments_out(segments: Message) -> Table:
+def wrap_segments(segments: Message) -> Table:
     """Wrap a view's segments so that `write` encodes them as a map."""
-    return Table({one: optional_out(each, *OPTIONAL) for one, each in segments.items()})
+    return Table({one: wrap_optional(each, *OPTIONAL) for one, each in segments.items()})
 
 
 OPTIONAL = ("length", "byte_size", "opened_at", "sealed_at")
 
 
-def optional_out(record: Message, *names: str) -> Message:
-    """Prepare a dict for encoding, with the named fields wrapped as optional."""
+def wrap_optional(record: Message, *names: str) -> Message:
+    """Return a copy of a dict with the named fields wrapped for encoding as optional."""
     return {**record, **{name: maybe(record[name]) for name in names}}
 
 
-def committed_out(committed: Message) -> Table:
+def wrap_committed(committed: Message) -> Table:
     """Wrap the consumers' committed positions so that `write` encodes them as maps."""
     return Table({key: Table(each) for key, each in committed.items()})
 
 
-def rolling_out(rolling: Message) -> Table:
+def wrap_rolling(rolling: Message) -> Table:
     """Wrap the broker's pending rolls so that `write` encodes them as a map."""
-    return Table({one: roll_out(each) for one, each in rolling.items()})
+    return Table({one: wrap_roll(each) for one, each in rolling.items()})
 
 
-def view_out(view: Message) -> Message:
+def wrap_view(view: Message) -> Message:
     """Return a view as a dict of encoded tables, ready to be sent to the harness."""
     return {
-        "topics": encode_cached(view["topics"], topics_out),
+        "topics": encode_cached(view["topics"], wrap_topics),
         "ranges": encode_cached(view["ranges"], Table),
-        "segments": encode_cached(view["segments"], segments_out),
-        "committed": encode_cached(view["committed"], committed_out),
+        "segments": encode_cached(view["segments"], wrap_segments),
+        "committed": encode_cached(view["committed"], wrap_committed),
         "migrating": view["migrating"],
     }
 
 
-def shown(broker: Broker) -> Message:
+def report_state(broker: Broker) -> Message:
     """Return a broker's whole state in the form that is sent to the harness."""
     return {
         "offsets": encode_cached(broker.offsets, Table),
         "heads": encode_cached(broker.heads, Table),
         "sequences": encode_cached(broker.sequences, Table),
-        "rolling": encode_cached(broker.rolling, rolling_out),
+        "rolling": encode_cached(broker.rolling, wrap_rolling),
         "fencing": encode_cached(broker.fencing, Table),
         "unrecovered": frozenset(),
         "journal": None,
-        "view": encode_cached(broker.view, view_out),
+        "view": encode_cached(broker.view, wrap_view),
     }
 
 
-def loaded(message: Message) -> Broker:
+def load_broker(message: Message) -> Broker:
     """Create a broker in the state that a `load` message gives."""
     state = message["state"]
     names = ("view", "offsets", "heads", "sequences", "rolling", "fencing")
     return Broker(message["options"], *[state[name] for name in names])
 
 
-def active_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
+def active_range_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Return the ids of a topic's active ranges."""
     active = ids_in_state(broker.view, "ranges", "active")
     return broker, [one for one in active if one[0] == args["topic"]]
@@ -925,13 +927,13 @@ def active_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker
 
 def pending_rolls(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Return the broker's pending rolls: the segments that it still has to close."""
-    return broker, [roll_out(roll) for _, roll in sorted(broker.rolling.items())]
+    return broker, [wrap_roll(roll) for _, roll in sorted(broker.rolling.items())]
 
 
 def forget_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Stop awaiting the fence of a roll."""
     roll = args["roll"]
-    fencing = without(broker.fencing, roll["range_id"], "segment_id", roll["segment_id"])
+    fencing = drop_entry(broker.fencing, roll["range_id"], "segment_id", roll["segment_id"])
     return broker._replace(fencing=fencing), OK
 
 
@@ -940,12 +942,12 @@ def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
     return learn_of_seal(broker, args["range"], args["segment"], args["end_offset"]), OK
 
 
-def position(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the position of a key in the keyspace."""
+def key_position(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
+    """Return a key's position in a keyspace of the given size, by this broker's own hash."""
     return broker, hash_position(args["key"], args["size"])
 
 
-def rank(_broker: Broker, args: Message, _effects: Effects) -> tuple[None, Any]:
+def broker_ranking(_broker: Broker, args: Message, _effects: Effects) -> tuple[None, Any]:
     """Return the given brokers in order of preference for a segment, the best first."""
     asked = Broker({"brokers": args["brokers"]}, {}, {}, {}, {}, {}, {})
     return None, rank_brokers(asked, args["segment"])
@@ -954,8 +956,8 @@ def rank(_broker: Broker, args: Message, _effects: Effects) -> tuple[None, Any]:
 CALLS: Mapping[str, Call] = {
     "open": open_broker,
     "create_topic": command_call("create_topic", "topic", "bits"),
-    "active_range_ids": active_ids,
-    "metadata": lambda broker, _args, _effects: (broker, view_out(broker.view)),
+    "active_range_ids": active_range_ids,
+    "metadata": lambda broker, _args, _effects: (broker, wrap_view(broker.view)),
     "produce": produce,
     "read": read_range,
     "produce_plan": produce_plan,
@@ -974,7 +976,7 @@ CALLS: Mapping[str, Call] = {
     "merge_ranges": creating_call("merge_ranges", "first", "second"),
     "delete_segment": command_call("delete_segment", "segment_id"),
 }
-ORACLES: Mapping[str, Call] = {"position": position, "rank": rank}
+ORACLES: Mapping[str, Call] = {"position": key_position, "rank": broker_ranking}
 WELCOME = {
     "implementation": "sample broker in Python",
     "ops": list(CALLS),
@@ -991,4 +993,9 @@ WELCOME = {
 }
 
 if __name__ == "__main__":
-    serve(WELCOME, {**CALLS, **ORACLES}, lambda broker: encode_cached(broker, shown), loaded)
+    serve(
+        WELCOME,
+        {**CALLS, **ORACLES},
+        lambda broker: encode_cached(broker, report_state),
+        load_broker,
+    )

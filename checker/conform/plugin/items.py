@@ -29,7 +29,7 @@ from malachi_model.checker.support.wording import counted, printable
 
 def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
     """Return the selected scenarios. Raises CommandError if there are none."""
-    found = settings.chosen(settings.available())
+    found = settings.select(settings.available_scenarios())
     if not found:
         said = ", ".join([*settings.profiles, *settings.only])
         raise CommandError(f"no scenario is selected by {said}")
@@ -39,7 +39,7 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
 def read_known_failures(settings: ConformSettings) -> known_failures.KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
     known = selection.load_known_failures(settings.known_path)
-    selection.check_known_names(known, settings.available() if settings.files else ())
+    selection.check_known_names(known, settings.available_scenarios() if settings.files else ())
     return known_failures.index_entries(known)
 
 
@@ -52,20 +52,20 @@ def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]
     found = [each for each in argument_paths(config) if each.name == CONFIG]
     option, line = config.getoption("conform_config"), config.getini("conform_config")
     if option or line:
-        found.append(absolute(start / option if option else config.rootpath / line))
+        found.append(absolute_path(start / option if option else config.rootpath / line))
     default = start / CONFIG
     if is_adapter_named and not found and default.exists():
-        found.append(absolute(default))
+        found.append(absolute_path(default))
     return list(dict.fromkeys(found))
 
 
 def argument_paths(config: pytest.Config) -> list[Path]:
     """Return the absolute paths of the files and folders among pytest's arguments."""
     start = config.invocation_params.dir
-    return [absolute(start / each.partition("::")[0]) for each in config.args]
+    return [absolute_path(start / each.partition("::")[0]) for each in config.args]
 
 
-def absolute(path: Path) -> Path:
+def absolute_path(path: Path) -> Path:
     """Return an absolute path as pytest forms it, without resolving symbolic links."""
     return Path(os.path.abspath(path))  # noqa: PTH100 # resolve follows links
 
@@ -123,11 +123,11 @@ class ScenarioPlayer:
     def __init__(self, settings: ConformSettings) -> None:
         self.settings = settings
         self._known: known_failures.KnownFailures = read_known_failures(settings)
-        self._bench = settings.adapter.bench(settings.limits)
+        self._bench = settings.adapter.new_bench(settings.limits)
         self._trouble: ScenarioFailure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
-        """Start the adapter if needed; return its `Welcome`, or raise its first start error."""
+        """Return the adapter's `Welcome`, starting it if needed; a failed start is re-raised."""
         if self._trouble is None:
             try:
                 return self._bench.welcome()
@@ -139,8 +139,8 @@ class ScenarioPlayer:
             self._bench.close()
         raise self._trouble
 
-    def judge(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
-        """Play or skip a scenario; return its result, and a line with the adapter and level."""
+    def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
+        """Play a scenario; return its result and a line naming adapter and level. May skip."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
@@ -162,7 +162,7 @@ class ScenarioItem(pytest.Item):
         self.scenario = scenario
         self.judge = judge
         self.user_properties.append((ID, scenario.id))
-        self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
+        self.extra_keyword_matches |= {*scenario.clauses, *scenario.reported_profiles}
 
     def setup(self) -> None:
         """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""
@@ -178,10 +178,10 @@ class ScenarioItem(pytest.Item):
 
     def runtest(self) -> None:
         """Play the scenario; fail if its result is unexpected, and xfail on a known failure."""
-        weighed, judged = self.judge.judge(self.scenario)
+        weighed, judged = self.judge.play_scenario(self.scenario)
         self.user_properties += [
             (LEVEL, weighed.result.level or ""),
-            (PROFILES, "+".join(self.scenario.spoken_for)),
+            (PROFILES, "+".join(self.scenario.reported_profiles)),
             (JUDGED, judged),
         ]
         if not weighed.is_expected:
@@ -298,7 +298,7 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 def check_runnable(settings: ConformSettings) -> None:
     """Raise CommandError if the adapter, the scenarios or the known failures are unusable."""
-    settings.adapter.connect(settings.limits)
+    settings.adapter.connector(settings.limits)
     selected_scenarios(settings)
     read_known_failures(settings)
     if not settings.adapter.is_installed:

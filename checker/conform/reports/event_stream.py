@@ -54,13 +54,13 @@ class Writer:
         self._write({**header, "implementation": implementation, "level": level})
 
     def add(self, place: int, weighed: CheckedResult) -> None:
-        """Write a result as soon as all results with a lower index are written."""
+        """Take the result with index `place`; write it once all earlier ones are written."""
         self._held[place] = weighed
         while (following := self._held.pop(self._next, None)) is not None:
             self._write(result_event(following))
             self._next += 1
 
-    def end(self, summary: Summary) -> None:
+    def finish(self, summary: Summary) -> None:
         """Write the remaining events and close the file. Raises OSError if a write failed."""
         for place in sorted(self._held):
             self._write(result_event(self._held[place]))
@@ -102,15 +102,15 @@ def footer_event(summary: Summary) -> dict[str, object]:
         "results": len(summary.weighed),
         "unplayed": summary.unplayed,
         "counts": dict(summary.counts),
-        "known": summary.known,
+        "known": summary.known_count,
         "claim": summary.claim,
-        "exhausted": list(summary.scopes),
+        "exhausted": list(summary.scope_lines),
         "exit": int(summary.exit),
     }
 
 
 def result_event(weighed: CheckedResult) -> dict[str, object]:
-    """Return the event for the result of one scenario."""
+    """Return the JSON object that reports one scenario's result in the event stream."""
     found = weighed.result
     finding = found.finding
     return {
@@ -119,7 +119,7 @@ def result_event(weighed: CheckedResult) -> dict[str, object]:
         "outcome": found.outcome,
         "level": found.level,
         "calls": found.calls,
-        "profiles": list(found.scenario.spoken_for),
+        "profiles": list(found.scenario.reported_profiles),
         "expected": weighed.is_expected,
         "known": weighed.known is not None,
         "note": found.note,
@@ -141,7 +141,7 @@ def left_out_event(scope: str, one: LeftOut) -> dict[str, object]:
     }
 
 
-def read(path: Path) -> RunEvents:
+def read_events(path: Path) -> RunEvents:
     """Read an event stream from a file. Raises EventsError if it is invalid or cut off."""
     try:
         events = [value for _, value, _ in read_json_lines(path)]

@@ -27,7 +27,7 @@ WIDTH = 1_000
 """The maximum length of a string from an adapter or a user in the report."""
 
 
-def text(summary: Summary) -> str:
+def markdown_report(summary: Summary) -> str:
     """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
     above = "".join(f"{line}\n" for line in heading_lines(summary))
     below = "".join(f"\n{escape(line)}.\n" for line in untested_lines(summary))
@@ -48,9 +48,9 @@ def heading_lines(summary: Summary) -> Iterator[str]:
     yield f"{escape(counts_line(summary))}."
     yield ""
     if summary.interruption:
-        yield f"**The run was {escape(summary.ending)}.**"
+        yield f"**The run was {escape(summary.stop_message)}.**"
         yield ""
-    yield f"Level reached: **{escape(summary.reached)}**"
+    yield f"Level reached: **{escape(summary.level_reached)}**"
     if summary.causes:
         yield ""
         yield f"{causes_line(summary)}:"
@@ -60,20 +60,20 @@ def heading_lines(summary: Summary) -> Iterator[str]:
 
 
 def cause_row(group: FailureGroup, rerun: Rerun) -> str:
-    """Return the table row for one failure cause."""
-    command = f"<code>{escape(rerun.of(group.first.id))}</code>"
-    wrong = "<br>".join(map(escape, (group.title, *group.crashes)))
+    """Return a Markdown table row for a failure cause: title, clause, count and rerun command."""
+    command = f"<code>{escape(rerun.command_for(group.first.id))}</code>"
+    wrong = "<br>".join(map(escape, (group.title, *group.crash_messages)))
     return f"| {wrong} | {group.clause} | {len(group.shown):,} | {command} |"
 
 
-def annotations(summary: Summary) -> Iterator[str]:
+def github_annotations(summary: Summary) -> Iterator[str]:
     """Yield GitHub annotations: errors for the first ten causes, warnings for untested parts."""
     causes = summary.causes
     for number, group in enumerate(causes[:ANNOTATIONS], 1):
         more = len(causes) - ANNOTATIONS if number == ANNOTATIONS else 0
         follow = [f"{more:,} more causes follow"] if more > 0 else []
         said = "\n".join([*group.lines(summary.rerun), *follow])
-        yield github_annotation("error", said, title=f"{group.title} ({group.counted})")
+        yield github_annotation("error", said, title=f"{group.title} ({group.scenario_count_text})")
     for line in filter(None, (summary.interruption, *untested_lines(summary))):
         yield github_annotation("warning", line, title="Not tested")
 

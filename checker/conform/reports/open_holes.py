@@ -63,13 +63,13 @@ def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
     """
     lacking, unknown, had = [], [], []
     for repair in with_dependencies(cause.repairs):
-        odd = [each for each in _probes_of(repair, cause) if found.of(each) != "repaired"]
+        odd = [each for each in _probes_of(repair, cause) if found.result_of(each) != "repaired"]
         if repair in OUTSIDE:
             unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
         elif not odd:
             had.append(repair)
-        elif all(found.of(each) != "documented" for each in odd):
-            said = UNKNOWN[found.of(odd[0])]
+        elif all(found.result_of(each) != "documented" for each in odd):
+            said = UNKNOWN[found.result_of(odd[0])]
             unknown.append(said.format(probe=odd[0].scenario.id, repair=repair))
         elif repair in OF_CALLERS:
             unknown.append(OF_CALLERS[repair])

@@ -11,7 +11,7 @@ from malachi_model.checker.conform.reports.summary import (
     Summary,
     causes_line,
     counts_line,
-    sanitise,
+    escape_text,
 )
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
@@ -40,13 +40,13 @@ def render_page(package: str, /, **values: object) -> str:
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
-        finalize=lambda value: sanitise(value) if type(value) is str else value,
+        finalize=lambda value: escape_text(value) if type(value) is str else value,
     )
     source = files(package).joinpath("page.html.jinja").read_text("utf-8")
     return environment.from_string(source).render(**values)
 
 
-def html(summary: Summary) -> str:
+def html_report(summary: Summary) -> str:
     """Return the HTML report, with everything that the adapter sent escaped."""
     return render_page(
         "malachi_model.checker.conform.reports",
@@ -55,7 +55,7 @@ def html(summary: Summary) -> str:
         causes=causes_line(summary),
         lacking=terminal.untested_lines(summary),
         profiles=PROFILES,
-        arrows=arrows,
+        arrows=message_arrows,
         brief=format_truncated,
         last_lines=terminal.last_lines,
         sentence_of=sentence_of,
@@ -63,7 +63,7 @@ def html(summary: Summary) -> str:
     )
 
 
-def arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
+def message_arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
     """Yield the arrows of a sequence diagram for the last messages up to the mismatch.
 
     The messages that reset the adapter are left out.

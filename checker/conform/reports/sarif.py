@@ -14,7 +14,7 @@ from types import MappingProxyType
 from urllib.parse import quote
 
 from malachi_model.checker.conform.known_failures import PASSES
-from malachi_model.checker.conform.reports.summary import FailureGroup, Summary, sanitise
+from malachi_model.checker.conform.reports.summary import FailureGroup, Summary, escape_text
 from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.spec.clauses import clause_of
 
@@ -46,7 +46,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 """The title and description of each SARIF rule that is not a clause."""
 
 
-def text(summary: Summary) -> str:
+def sarif_report(summary: Summary) -> str:
     """Return the SARIF report of a run as JSON text."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
@@ -68,7 +68,7 @@ def text(summary: Summary) -> str:
 def sarif_invocation(summary: Summary) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and how far it got if interrupted."""
     left_out = len(summary.causes) - MOST
-    said = [{"level": "error", "message": {"text": sanitise(summary.ending)}}]
+    said = [{"level": "error", "message": {"text": escape_text(summary.stop_message)}}]
     cut = [{"level": "warning", "message": {"text": f"{left_out:,} more results are left out"}}]
     notified = [*(said if summary.interruption else []), *(cut if left_out > 0 else [])]
     ended = {"executionSuccessful": summary.is_whole, "exitCode": int(summary.exit)}
@@ -101,7 +101,7 @@ def sarif_rule(name: str) -> dict[str, object]:
 
 
 def cause_result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
-    """Return the SARIF result for one failure cause."""
+    """Return the entry of SARIF's `results` for one failure cause: rule, message and location."""
     return {
         "ruleId": rule_id_of(group),
         "ruleIndex": rules.index(rule_id_of(group)),
@@ -117,7 +117,7 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
     lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
-    return sanitise("\n".join(lines))
+    return escape_text("\n".join(lines))
 
 
 def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
@@ -128,14 +128,14 @@ def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
         "ruleId": NOT_TESTED,
         "ruleIndex": rules.index(NOT_TESTED),
         "level": "warning",
-        "message": {"text": sanitise(said)},
+        "message": {"text": escape_text(said)},
         **({"locations": [{"physicalLocation": places[0]}]} if places else {}),
         "partialFingerprints": fingerprints(NOT_TESTED),
     }
 
 
 def fingerprints(name: str) -> dict[str, str]:
-    """Return the fingerprints that identify a result across runs.
+    """Return the SARIF `partialFingerprints`, by which GitHub recognises a result in later runs.
 
     GitHub reads only the line hash. All results of a run may be on one line, so the description of
     the failure is hashed instead of the line.
@@ -160,13 +160,13 @@ def cause_location(group: FailureGroup, files: Iterable[Path]) -> dict[str, obje
 
 def physical_location(path: Path) -> dict[str, object] | None:
     """Return the SARIF location of a file's first line; None unless it is in the repository."""
-    uri = uri_of(path)
+    uri = relative_uri(path)
     if uri is None:
         return None
     return {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
 
 
-def uri_of(path: Path) -> str | None:
+def relative_uri(path: Path) -> str | None:
     """Return a file's URI relative to the repository; None if it is missing or outside it."""
     real, root = path.resolve(), repository_root(Path.cwd())
     if not real.is_file() or not real.is_relative_to(root):

@@ -12,7 +12,7 @@ from glob import escape
 from pathlib import Path
 
 from malachi_model.checker.conform import known_failures, mismatches
-from malachi_model.checker.conform.diagnosis import diagnose
+from malachi_model.checker.conform.diagnosis import find_shared_defects
 from malachi_model.checker.conform.exhaustive import Exhaustive
 from malachi_model.checker.conform.hashes import could_explain
 from malachi_model.checker.conform.known_failures import CheckedResult, Mistakes, SharedDefect
@@ -54,7 +54,7 @@ def claim_of_run(
     whole = {
         name
         for name in shipped_names()
-        if names.issuperset(profiles_in_name(name) or shipped_scenario(name).spoken_for)
+        if names.issuperset(profiles_in_name(name) or shipped_scenario(name).reported_profiles)
     }
     played = whole.intersection(seen)
     if played == whole:
@@ -121,7 +121,7 @@ class Rerun:
     adapter: tuple[str, ...] = ()
     """The arguments that name the adapter, at the end of the command."""
 
-    def of(self, scenario: str) -> str:
+    def command_for(self, scenario: str) -> str:
         """Return the command line that plays only this scenario."""
         # `--only` takes patterns, and the name of a file may look like one.
         only = ("--only", escape(scenario))
@@ -165,7 +165,7 @@ class FailingScenario:
         return self.weighed.result.scenario.id
 
     @property
-    def steps(self) -> int:
+    def step_count(self) -> int:
         """The number of steps of the failing run, or of the whole scenario if there is none."""
         steps = () if self.failure is None else self.failure.steps
         return len(steps or self.weighed.result.scenario.steps)
@@ -205,17 +205,17 @@ class FailureGroup:
         return max(named, key=named.__getitem__, default="")
 
     @property
-    def cure(self) -> str:
+    def advice(self) -> str:
         """Advice on how to fix this failure cause; empty if there is none."""
         return "" if self.mistake is None else self.mistake.cure
 
     @property
-    def counted(self) -> str:
+    def scenario_count_text(self) -> str:
         """The number of scenarios as a phrase, such as `7 scenarios`."""
         return counted(len(self.shown), "scenario")
 
     @property
-    def crashes(self) -> tuple[str, ...]:
+    def crash_messages(self) -> tuple[str, ...]:
         """The first few distinct exception texts of the broker, then a count of the rest."""
         findings = (each.failure.finding for each in self.shown if each.failure is not None)
         texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
@@ -231,15 +231,15 @@ class FailureGroup:
             yield f"It was known as `{known.signature}`. {MENDED}"
         if self.clause:
             yield f"{self.clause}: {sentence_of(self.clause)}"
-            yield self.cure or mismatches.harm_sentence(self.clause)
+            yield self.advice or mismatches.harm_sentence(self.clause)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
         if finding is not None and not self.title.startswith(said := mismatches.summarise(finding)):
             yield f"here: {said}"
-        yield from self.crashes
+        yield from self.crash_messages
         if finding is not None:
             yield from map(mismatches.difference_in_words, finding.places[:PLACES])
-        yield f"See it again: {rerun.of(self.first.id)}"
+        yield f"See it again: {rerun.command_for(self.first.id)}"
 
 
 def group_by_cause(
@@ -259,7 +259,7 @@ def group_by_cause(
                 found.setdefault((key, said), []).append(FailingScenario(each, failure))
     groups = []
     for (key, said), several in found.items():
-        several.sort(key=lambda one: (one.steps, one.is_random))
+        several.sort(key=lambda one: (one.step_count, one.is_random))
         shown = tuple({each.id: each for each in reversed(several)}.values())[::-1]
         if isinstance(key, SharedDefect):
             title = f"{key.text} ({said})" if said else key.text
@@ -319,19 +319,19 @@ class Summary:
     """The entries of the user's list of known failures."""
 
     @cached_property
-    def mistakes(self) -> Mistakes:
+    def shared_defects(self) -> Mistakes:
         """A map from each failure cause to the defect that explains it, where one is found."""
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {
             e.key: hash_ for hash_ in self.hashes for e in findings if could_explain(hash_, e)
         }
-        return {**diagnose((each.result for each in self.weighed), level), **hashed}
+        return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}
 
     @cached_property
     def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
-        return group_by_cause(self.weighed, self.mistakes)
+        return group_by_cause(self.weighed, self.shared_defects)
 
     @property
     def failed(self) -> tuple[CheckedResult, ...]:
@@ -352,7 +352,7 @@ class Summary:
         return f"interrupted after {played:,} of {played + self.unplayed:,} scenarios"
 
     @property
-    def ending(self) -> str:
+    def stop_message(self) -> str:
         """A phrase that says where the run was interrupted and why; empty if it finished."""
         return ": ".join(filter(None, (self.interruption, self.unstarted)))
 
@@ -363,12 +363,12 @@ class Summary:
         It also says if only some scenarios were played.
         """
         results = [each.result for each in self.weighed]
-        shown = ((each.level, each.lacks or each.scenario.spoken_for) for each in results)
+        shown = ((each.level, each.lacks or each.scenario.reported_profiles) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}
         return claim_of_run(shown, seen, is_whole=self.is_whole)
 
     @property
-    def reached(self) -> str:
+    def level_reached(self) -> str:
         """The level reached in each profile, in words, with a hint if none is reached."""
         is_unclear = self.claim == "nothing" and "pass" in self.counts
         why = " (every scenario of a profile must pass to reach one)" if is_unclear else ""
@@ -381,17 +381,17 @@ class Summary:
         return {outcome: found[outcome] for outcome in OUTCOMES if found[outcome]}
 
     @property
-    def known(self) -> int:
+    def known_count(self) -> int:
         """The number of failures that the list of known failures expects."""
         return sum(each.known is not None and each.is_expected for each in self.weighed)
 
     @property
-    def calls(self) -> int:
+    def call_count(self) -> int:
         """The total number of calls, without reruns of a scenario."""
         return sum(each.result.calls for each in self.weighed)
 
     @property
-    def scopes(self) -> tuple[str, ...]:
+    def scope_lines(self) -> tuple[str, ...]:
         """One line for each scope of `--exhaustive`, which says how much of it was tested."""
         ids = {each.result.scenario.id for each in self.weighed}
         lines = []
@@ -419,7 +419,7 @@ class Summary:
 
     @property
     def exit(self) -> Exit:
-        """The exit code of the run."""
+        """The exit code of the run: the worst of its results, untested parts and interruption."""
         codes = [*map(exit_code_of, self.weighed), *self.gaps.values()]
         if not self.weighed:
             codes.append(Exit.NOTHING)
@@ -438,13 +438,13 @@ def causes_line(summary: Summary) -> str:
 
 
 def exit_code_of(weighed: CheckedResult) -> Exit:
-    """Return the exit code for the result of one scenario."""
+    """Return a result's exit code: OK if expected, UNDETERMINED if undecided, else BROKEN."""
     if weighed.is_expected:
         return Exit.OK
     return Exit.UNDETERMINED if weighed.result.outcome in UNDETERMINED else Exit.BROKEN
 
 
-def sanitise(text: str) -> str:
+def escape_text(text: str) -> str:
     """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
     return "\n".join(map(printable, text.split("\n")))
 
@@ -452,8 +452,11 @@ def sanitise(text: str) -> str:
 def counts_line(summary: Summary) -> str:
     """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
     said = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
-    known = f", {summary.known:,} known" if summary.known else ""
-    scenarios, calls = counted(len(summary.weighed), "scenario"), counted(summary.calls, "call")
+    known = f", {summary.known_count:,} known" if summary.known_count else ""
+    scenarios, calls = (
+        counted(len(summary.weighed), "scenario"),
+        counted(summary.call_count, "call"),
+    )
     ran = sum(it.result.outcome != "unsupported" or it.result.calls > 0 for it in summary.weighed)
     is_part = 0 < ran < len(summary.weighed)
     played = f"{scenarios} ({ran:,} ran, making {calls})" if is_part else f"{scenarios}, {calls}"
@@ -469,7 +472,7 @@ def profile_lines(summary: Summary) -> Iterator[str]:
     shown = []
     for each in summary.weighed:
         result = each.result
-        profiles = result.lacks or result.scenario.spoken_for
+        profiles = result.lacks or result.scenario.reported_profiles
         shown.append((result.level, profiles))
         for profile in profiles:
             counts.setdefault(profile, Counter())[result.outcome] += 1

@@ -51,7 +51,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
     yield counts_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
     yield from (f"{line} (-v lists the scenarios)" for line in unsupported_lines(summary))
-    for one, line in zip(summary.exhausted, summary.scopes, strict=True):
+    for one, line in zip(summary.exhausted, summary.scope_lines, strict=True):
         yield line
         if is_verbose:
             yield from (f"  left out: {each.line()}" for each in one.left_out)
@@ -71,7 +71,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
         yield from hole_lines(summary.probed)
     yield from required_repair_lines(summary.repairs)
     yield from summary.gaps
-    yield f"level reached: {summary.reached}"
+    yield f"level reached: {summary.level_reached}"
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
@@ -80,9 +80,9 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
         return
     yield f"{causes_line(summary)}:"
     for number, group in enumerate(summary.causes, 1):
-        yield f"{number}. {group.title} ({group.counted})"
-        if is_short and group.cure:
-            yield f"     {group.cure}"
+        yield f"{number}. {group.title} ({group.scenario_count_text})"
+        if is_short and group.advice:
+            yield f"     {group.advice}"
         if not is_short:
             yield from (f"     {line}" for line in group.lines(summary.rerun))
             if group.first.weighed.result.complaints:
@@ -125,7 +125,7 @@ def missing_calls_phrase(results: list[ScenarioResult]) -> str:
 def failure_with_rerun(weighed: CheckedResult, rerun: Rerun) -> Iterator[str]:
     """Yield the description of an unexpected result, and the command to reproduce it."""
     yield from failure_lines(weighed)
-    yield f"  See it again: {rerun.of(weighed.result.scenario.id)}"
+    yield f"  See it again: {rerun.command_for(weighed.result.scenario.id)}"
 
 
 def failure_lines(weighed: CheckedResult) -> Iterator[str]:
@@ -164,7 +164,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 
 
 def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield a line for each of a scenario's `clauses`, if the broken clause `found` is another."""
+    """Yield a line per clause that a scenario tests, if the broken clause `found` is another."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 

@@ -10,7 +10,7 @@ from typing import get_args
 from junitparser import Skipped
 
 from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escape
-from malachi_model.checker.conform.reports.summary import sanitise
+from malachi_model.checker.conform.reports.summary import escape_text
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Kind
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
@@ -174,21 +174,21 @@ def content(result: LiveResult) -> dict[str, object]:
 def junit(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
     reasons = [*result.caveats, *history_report.undecided_reasons(result.verdict)]
-    doubts = sanitise("; ".join(reasons))
-    errors = (junit_failure(sanitise(each), "error/run") for each in result.ran.problems)
+    doubts = escape_text("; ".join(reasons))
+    errors = (junit_failure(escape_text(each), "error/run") for each in result.ran.problems)
     cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
         cases.append(case := case_of(PROMISES[kind], "live"))
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
             shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])
-            details = "\n".join(map(sanitise, shown))
+            details = "\n".join(map(escape_text, shown))
             case.result = [junit_failure(f"{len(found):,} {kind}", kind, details)]
         elif doubts or result.ran.problems:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):
             case.result = [Skipped("no request of this protocol asks for a position")]
-    properties = ("setting", sanitise(result.setting)), ("topic", result.ran.topic)
+    properties = ("setting", escape_text(result.setting)), ("topic", result.ran.topic)
     return ci_formats.junit_xml({"malachi-model conform live": cases}, *properties)
 
 
@@ -201,6 +201,8 @@ def markdown(result: LiveResult) -> str:
 def annotations(result: LiveResult) -> Iterator[str]:
     """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
     if result.cause:
-        yield github_annotation("error", sanitise(result.diagnosis.cause), title="likeliest cause")
+        yield github_annotation(
+            "error", escape_text(result.diagnosis.cause), title="likeliest cause"
+        )
     for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
-        yield github_annotation("error", sanitise(result.told(each)), title=each.title)
+        yield github_annotation("error", escape_text(result.told(each)), title=each.title)

@@ -272,7 +272,7 @@ def replay_read(
 ) -> ways.Behaviour:
     """Replay a read call on the logged `reads`; with `knows`, they end at its offset counter."""
     stores = LoggedStores(world, reads, knows)
-    return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
+    return stores.behaviour(asked.operation, *asked.operation.run(front, asked.args, stores))
 
 
 class LoggedStores(ways.PredictionEffects):
@@ -368,7 +368,7 @@ def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
     clause = mismatches.clause_of_refusal(seen.op, [reply])
     match seen.reply:
         case {"error": str(error)} if not clause:
-            clause = mismatches.refused_by(seen.op, error)
+            clause = mismatches.clause_naming_error(seen.op, error)
     clause = clause or mismatches.clause_of_reply(seen.op, path)
     is_page = path == ("reply.ok" if seen.op == "read" else "reply.records")
     if is_page and isinstance(found.observed, list) and len(found.observed) > seen.args["max"]:

@@ -15,7 +15,7 @@ from malachi_model.checker.conform.session import BROKERS as BROKER_LIST
 from malachi_model.checker.conform.session import KEY, POSITION, SEGMENT, SIZE
 from malachi_model.checker.conform.state_comparison import StateComparison
 from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.conform.turns import check_id
+from malachi_model.checker.conform.turns import check_message_id
 from malachi_model.checker.conform.variants import OF_FRONTENDS, Repairs, with_repairs
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Arguments
@@ -140,7 +140,7 @@ class AdapterMember:
 
     def __init__(self, bench: Bench, repairs: Collection[str] = ()) -> None:
         welcome = bench.welcome()
-        found = bench.probe(welcome.level).repairs
+        found = bench.detect_repairs(welcome.level).repairs
         self.repairs = Repairs(found, OF_FRONTENDS.intersection(repairs))
         self._bench, self._number = bench, 0
         self._can, self._is_shown = welcome.capabilities, welcome.level == "L3"
@@ -159,7 +159,7 @@ class AdapterMember:
 
     def begin(self) -> None:
         """Reset the implementation for a new run."""
-        self._exchange(messages.reset(0), {"ready"})
+        self._exchange(messages.reset_message(0), {"ready"})
 
     def bench(self) -> Bench:
         """Return the `Bench` that plays conformance scenarios against the adapter."""
@@ -178,7 +178,7 @@ class AdapterMember:
         del front
         operation, show = OPERATIONS[op], self._is_shown and self._can.show
         told = operation.encode(args if log is None else {**args, "view": log})
-        call = messages.call(0, node, op, told, effects.now or 0, show=show)
+        call = messages.call_message(0, node, op, told, effects.now or 0, show=show)
         got = self._exchange(call, {"reply", "crash"}, effects)
         if got["type"] == "crash":
             said = f"{got.get('kind')}: {got.get('message')}"
@@ -188,8 +188,8 @@ class AdapterMember:
             if not self._is_shown:
                 return CallOutput(reply, None)
             if not show:
-                got = self._exchange(messages.snapshot(0, node), {"state"})
-            state = self.comparison.read(field(got, "state" if show else "value", op))
+                got = self._exchange(messages.snapshot_message(0, node), {"state"})
+            state = self.comparison.decode_state(field(got, "state" if show else "value", op))
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
         if self._can.opaque - {"opened_at"}:
@@ -206,7 +206,7 @@ class AdapterMember:
         answer = None if effects is None else lambda asked: self._answer(effects, asked)
         try:
             got = self._bench.channel().exchange(message | {"id": self._number}, answer)
-            check_id({"id": got.get("id")}, self._number)
+            check_message_id({"id": got.get("id")}, self._number)
             kind = messages.type_of(got)
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
@@ -225,11 +225,13 @@ class AdapterMember:
             got = effects.carry_out(kind, effect, BLANK.view).answer
         if self.takes_logs and isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
             got = CommandAnswer(got.reply, Installed(effects.world.as_log))
-        return messages.answer(message["id"], environment.ANSWERS[kind].encode(got))
+        return messages.answer_message(message["id"], environment.ANSWERS[kind].encode(got))
 
     def _ask_hashing(self, name: str, args: Mapping[str, Term]) -> Term:
         """Call the adapter's `position` or `rank` function, and return the reply's value."""
-        return self._exchange(messages.call(0, "", name, dict(args), 0), {"reply"}).get("value")
+        return self._exchange(messages.call_message(0, "", name, dict(args), 0), {"reply"}).get(
+            "value"
+        )
 
     def _position(self, key: bytes | None, size: int) -> Position:
         """Ask the adapter for the position of a key in a keyspace of this size."""

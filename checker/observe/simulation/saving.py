@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from malachi_model.checker.conform.scenarios import scenario_of
+from malachi_model.checker.conform.scenarios import scenario_of_case
 from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
@@ -64,7 +64,7 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     def fails(steps: tuple[AnyStep, ...]) -> bool:
         """Return whether these steps still give a mismatch in the same call."""
         try:
-            scenario = scenario_of("cluster", replace(case, steps=steps))
+            scenario = scenario_of_case("cluster", replace(case, steps=steps))
             scenario = replace(scenario, demanded=member.repairs.demanded)
         except MalformedError:
             return False

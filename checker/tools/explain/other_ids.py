@@ -194,7 +194,7 @@ def describe_scenario(name: str) -> Facts:
     else:
         scenario = shipped_scenario(name)
         yield "about", scenario.about
-        yield "profiles", ", ".join(scenario.spoken_for)
+        yield "profiles", ", ".join(scenario.reported_profiles)
         yield "calls", ", ".join(sorted(scenario.ops))
         yield from clause_sentences(scenario.clauses)
     yield "run it", f"malachi-model conform run {options}"

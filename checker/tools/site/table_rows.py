@@ -78,7 +78,7 @@ def read_runs(files: Sequence[Path]) -> dict[str, event_stream.RunEvents]:
     """Read conformance runs by implementation name; a repeated name gets its file name appended."""
     found: dict[str, event_stream.RunEvents] = {}
     for file in files:
-        stream = event_stream.read(file)
+        stream = event_stream.read_events(file)
         name = stream.implementation
         found[f"{name} ({file.stem})" if name in found else name] = stream
     return found
