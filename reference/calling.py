@@ -4,16 +4,18 @@ A frontend sends nothing by itself. Its caller sends batches and fences, hands t
 refreshes, recovers and repairs. Every model of the cluster takes those decisions from here.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from malachi_model.reference import producing, ranges, refreshing, rolling
+from malachi_model.reference import coordinating, producing, ranges, refreshing, rolling
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import CommandReply, NoSuchSegment, Ok
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, NoSuchSegment, Ok, ReplicateReply
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,
@@ -88,6 +90,27 @@ def adopt_answer(
     return calls.adopt_offsets(front, dispatch.range_id, dispatch.segment_id, last), True
 
 
+def append_at_follower(
+    append_with_quorum: Callable[..., tuple[Map[Broker, Log], ReplicateReply]],
+    sent: Dispatch,
+    before: Log,
+    follower: Broker,
+    held: Log | None,
+    *,
+    is_reached: bool,
+) -> tuple[Log | None, ReplicateReply]:
+    """[ROL-32] Return a follower's copy after a batch, and `Appended` if it holds the batch.
+
+    `before` is the primary's copy without the batch, and `held` the follower's.
+    """
+    pair = Map({sent.primary: before, **({} if held is None else {follower: held})})
+    reached = frozenset([follower] if is_reached else [])
+    copies, reply = append_with_quorum(
+        pair, (sent.primary, follower), sent.base_offset, sent.records, reached
+    )
+    return copies.get(follower), reply
+
+
 def give_up(front: Frontend, _range_id: RangeId, _count: Count) -> Frontend:
     """[PRD-18] Return the frontend after a batch failed: unchanged, so its offsets stay used."""
     return front
@@ -117,6 +140,13 @@ def is_let_go(is_waiting: bool, is_recorded: bool) -> bool:
 
 
 # Rolls, splits and merges
+
+
+def fence_copy(
+    fence: Callable[[Log], tuple[Log, Offset, ByteSize]], held: Log | None, start: Offset
+) -> tuple[Log, Offset, ByteSize]:
+    """[ROL-33] Fence a broker's copy. One that has none keeps an empty, fenced copy at `start`."""
+    return fence(Log(start) if held is None else held)
 
 
 def end_without_fence(_front: Frontend, _roll: Roll) -> tuple[Offset, ByteSize] | None:
@@ -209,6 +239,23 @@ def may_fence(asked: tuple[Broker, ...], replica_set: tuple[Broker, ...]) -> boo
     return 2 * len(asked) > len(replica_set)
 
 
+def seal_fenced_heads(
+    orphaned_fence_plan: Callable[..., tuple[Command, ...]],
+    metadata: Metadata,
+    live: Collection[Broker],
+    now: Millis,
+    probe: Callable[[SegmentId, Broker], tuple[Offset, ByteSize] | None],
+) -> tuple[Command, ...]:
+    """[HEA-14, HEA-15] Probe the live primary of each head, and plan the seals of the fenced."""
+    answers = [
+        (segment_id, *latch)
+        for primary, heads in coordinating.orphaned_fence_candidates(metadata, live)
+        for segment_id, _ in heads
+        if (latch := probe(segment_id, primary))
+    ]
+    return orphaned_fence_plan(metadata, answers, now)
+
+
 @dataclass(frozen=True, slots=True)
 class Healing:
     """A sealed segment that gets a new replica in place of a dead one."""
@@ -221,6 +268,33 @@ class Healing:
     edge: Offset
     holders: tuple[Broker, ...] = ()
     """The brokers that hold all of it, the new replica last. Empty until it is copied."""
+
+
+def begin_healing(segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker) -> Healing:
+    """[HEA-17] Return the work of replacing one replica of a sealed segment, before the copy."""
+    start, edge = segment.start_offset, Offset(segment.start_offset + (segment.length or 0))
+    return Healing(segment_id, segment.replica_set, dead, spare, start, edge)
+
+
+def copy_for_spare(
+    find_whole: Callable[[Healing, Mapping[Broker, Log]], tuple[Broker, ...]],
+    cut: Callable[[Log, Offset], Log],
+    healing: Healing,
+    answers: Mapping[Broker, Log | None],
+) -> tuple[tuple[Broker, ...], Log] | None:
+    """[HEA-30] Return the replicas with a whole copy, and the first such copy cut at the edge.
+
+    `answers` has the copy of each replica that answered. None if no copy is whole.
+    """
+    logs = {broker: log or Log(healing.start) for broker, log in answers.items()}
+    whole = find_whole(healing, logs)
+    return (whole, cut(logs[whole[0]], healing.edge)) if whole else None
+
+
+def after_copying(healing: Healing, whole: tuple[Broker, ...]) -> Healing:
+    """[HEA-17] Return the work once the spare has its copy. `whole` had one before."""
+    holders = (*(each for each in whole if each != healing.dead), healing.spare)
+    return replace(healing, holders=holders)
 
 
 def whole_copies(healing: Healing, copies: Mapping[Broker, Log]) -> tuple[Broker, ...]:
@@ -246,6 +320,20 @@ def healed_set(healing: Healing) -> tuple[Broker, ...]:
 def may_clear_old_copy(reply: CommandReply) -> bool:
     """[HEA-7] Whether the replaced copy may be deleted: only once the new set is listed."""
     return isinstance(reply, Ok)
+
+
+def expire_segment(
+    delete_segment: Callable[[Frontend, SegmentId, CommandFun], Commanded],
+    is_repeated: Callable[[CommandReply], bool],
+    front: Frontend,
+    segment_id: SegmentId,
+    command_fun: CommandFun,
+) -> tuple[Frontend, bool]:
+    """[HEA-23] Send `delete_segment`. Return the frontend, and whether it may still be listed."""
+    front, reply = delete_segment(front, segment_id, command_fun)
+    if is_repeated(reply):
+        front, reply = delete_segment(front, segment_id, command_fun)
+    return front, not is_unlisted(reply)
 
 
 def is_unlisted(reply: CommandReply) -> bool:

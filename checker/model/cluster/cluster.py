@@ -563,7 +563,8 @@ class Cluster:
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
         """Fence a broker's copy for `who`; return its end and size (as if empty, if damaged)."""
-        log, end, size = self.rules.fence(self.copies(segment_id).get(broker, Log(start)))
+        held = self.copies(segment_id).get(broker)
+        log, end, size = calling.fence_copy(self.rules.fence, held, start)
         self.put("fence", segment_id, broker, log)
         self.report(facts.Fenced(who, segment_id))
         if (segment_id, broker) in self.surroundings.damaged:

@@ -12,7 +12,7 @@ from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import FailingOver, Passed, Probed
-from malachi_model.reference import coordinating, ranges
+from malachi_model.reference import calling, ranges
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.spec.commands import Command, SealSegment
@@ -206,20 +206,22 @@ def _orphan_lines(now: Situation) -> Lines:
 @act("F looks for orphaned fences", "failover", _orphan_lines, is_searched=True)
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
-    metadata, answers, tails = refreshed_metadata(cluster), [], []
-    shut: Fenced = ()
-    for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
-        for segment_id, _ in segments:
-            shut += _fence_primary_if_needed(cluster, segment_id, metadata.segments[segment_id])
-            held = cluster.copies(segment_id).get(primary)
-            if probed := cluster.rules.probe(held):
-                answers.append((segment_id, *probed[1:]))
-                tails.append(Tail(segment_id, primary, probed[1]))
-                if probed[0] != held:
-                    cluster.put("fence", segment_id, primary, probed[0])
-    plan = cluster.rules.orphaned_fence_plan(metadata, answers, cluster.now)
+    metadata, tails, shut = refreshed_metadata(cluster), list[Tail](), list[SegmentId]()
+
+    def probe(segment_id: SegmentId, primary: Broker) -> tuple[Offset, ByteSize] | None:
+        shut.extend(_fence_primary_if_needed(cluster, segment_id, metadata.segments[segment_id]))
+        held = cluster.copies(segment_id).get(primary)
+        if not (probed := cluster.rules.probe(held)):
+            return None
+        tails.append(Tail(segment_id, primary, probed[1]))
+        if probed[0] != held:
+            cluster.put("fence", segment_id, primary, probed[0])
+        return probed[1:]
+
+    plan_seals = cluster.rules.orphaned_fence_plan
+    plan = calling.seal_fenced_heads(plan_seals, metadata, cluster.live, cluster.now, probe)
     cluster.emit(Probed(metadata, plan))
-    write_back(cluster, tails, orphans_are_held, plan, tuple(tails), shut)
+    write_back(cluster, tails, orphans_are_held, plan, tuple(tails), tuple(shut))
 
 
 @message

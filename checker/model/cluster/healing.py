@@ -15,13 +15,12 @@ from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Cleared, Naming
-from malachi_model.reference import coordinating, repairs, vnodes
+from malachi_model.reference import calling, coordinating, repairs, vnodes
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.coordinating import Overrun
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import SetSegmentReplicas
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
 
 
@@ -115,16 +114,15 @@ def _begin_replacement(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
     """[HEA-17, HEA-30] Begin to replace the replica `dead`: send `spare` a whole copy, if any."""
-    copies, start = cluster.copies(segment_id), segment.start_offset
-    work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
-    logs = {
-        each: copies.get(each, Log(start))
+    rules, copies = cluster.rules, cluster.copies(segment_id)
+    work = calling.begin_healing(segment_id, segment, dead, spare)
+    answers = {
+        each: copies.get(each)
         for each in filter(cluster.is_up, work.replica_set)
         if (segment_id, each) not in cluster.surroundings.damaged
     }
-    if whole := cluster.rules.whole_copies(work, logs):
-        copy = cluster.rules.cut(logs[whole[0]], work.edge)
-        cluster.send(copy_arrives, work, segment, whole, copy)
+    if found := calling.copy_for_spare(rules.whole_copies, rules.cut, work, answers):
+        cluster.send(copy_arrives, work, segment, *found)
     else:
         name_the_replica(cluster, work, segment)
 
@@ -143,7 +141,7 @@ def copy_arrives(
         cluster.put("copy", work.segment_id, work.spare, copy)
         damaged = cluster.surroundings.damaged - {(work.segment_id, work.spare)}
         cluster.set_surroundings(damaged=damaged)
-        work = replace(work, holders=(*(each for each in whole if each != work.dead), work.spare))
+        work = calling.after_copying(work, whole)
     cluster.send(name_the_replica, work, seen)
 
 

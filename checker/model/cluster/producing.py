@@ -29,7 +29,6 @@ from malachi_model.reference import calling
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.rolling import is_sealed
 from malachi_model.reference.store import NO_QUORUM, Log
-from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import (
     Appended,
     Failed,
@@ -208,13 +207,11 @@ def batch_reaches_follower(
     segment_id, names = sent.segment_id, records_text(sent.records)
     old = cluster.copies(segment_id).get(follower)
     is_reached = _reaches_follower(cluster, sent.primary, follower)
-    pair = Map({sent.primary: before, **({} if old is None else {follower: old})})
-    reached = frozenset([follower] if is_reached else [])
-    copies, reply = cluster.rules.append_with_quorum(
-        pair, (sent.primary, follower), sent.base_offset, sent.records, reached
+    log, reply = calling.append_at_follower(
+        cluster.rules.append_with_quorum, sent, before, follower, old, is_reached=is_reached
     )
-    if copies.get(follower) != old:
-        cluster.keep(Copied("copy", follower, segment_id, old, copies[follower], None, sent))
+    if log != old:
+        cluster.keep(Copied("copy", follower, segment_id, old, log, None, sent))
     is_held = isinstance(reply, Appended)
     cluster.detail(f"{follower} {'holds' if is_held else 'does not take'} {names}")
     key, appends = (segment_id, before.end), cluster.callers.appends

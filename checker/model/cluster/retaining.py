@@ -148,10 +148,10 @@ def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
     rules, copies = cluster.rules, cluster.copies(segment_id)
     held = max((log.records for _, log in sorted(copies.items())), key=len, default=())
     cluster.say(f"{segment_name(segment_id)} goes with {records_text(held)}")
-    cluster.front, reply = rules.delete_segment(cluster.front, segment_id, cluster.tell)
-    if rules.is_removal_repeated(reply):
-        cluster.front, reply = rules.delete_segment(cluster.front, segment_id, cluster.tell)
-    if rules.may_remove_copies(not calling.is_unlisted(reply)):
+    cluster.front, is_listed = calling.expire_segment(
+        rules.delete_segment, rules.is_removal_repeated, cluster.front, segment_id, cluster.tell
+    )
+    if rules.may_remove_copies(is_listed):
         for broker in sorted(copies):
             cluster.order(removal_arrives, segment_id, broker)
 
