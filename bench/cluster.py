@@ -182,7 +182,7 @@ def alarms_in(seed: int) -> tuple[int, str]:
     report = judged(lines)
     is_wrong = report.impossible or report.variations or "malformed" in report.flaws
     is_wrong = is_wrong or (bool(report.harm) and is_harmless(run))
-    return report.events, "\n".join(report.lines(1)) if is_wrong else ""
+    return report.events, "\n".join(report.report_lines(1)) if is_wrong else ""
 
 
 @main.command()
@@ -215,7 +215,7 @@ def cuts_in(seed: int) -> tuple[int, str]:
     if not is_harmless(run):
         return 0, ""
     alarming = (judged(lines[:at]) for lines in logs if (at := first_alarming_cut(lines)))
-    said = next(("\n".join(report.lines(1)) for report in alarming), "")
+    said = next(("\n".join(report.report_lines(1)) for report in alarming), "")
     return sum("event" in each for lines in logs for each in lines), said
 
 
@@ -278,7 +278,7 @@ def rate_of(paths: Sequence[Path], filling: int) -> float:
             report, begun = LogReport(), time.process_time()
             judge, read = EventLogJudge(report), events_from_files([path], report)
             for event in islice(read, filling):
-                judge.take(event)
+                judge.add_event(event)
             if filling:
                 begun = time.process_time()
             judge_events(read, judge)

@@ -39,8 +39,8 @@ from typing import Any
 
 from bench.checkouts import ROOT
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import read_events
 from tests.support.generated_histories import SHAPES, compared
 from tests.support.written_histories import many_keys, written
 
@@ -169,7 +169,7 @@ def speed(count: int) -> None:
         with path.open("w", encoding="utf-8") as file:
             file.writelines(json.dumps(line) + "\n" for line in large(count))
         began = time.process_time()
-        verdict = judge(events(path))
+        verdict = judge_history(read_events(path))
         took = time.process_time() - began
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     print(

@@ -20,8 +20,8 @@ from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live import frames, live_run
 from malachi_model.checker.observe.live.connections import Access, Address
 from malachi_model.checker.observe.live.demo import servers
@@ -61,7 +61,7 @@ class ListServer:
 
     def _frame(self, key: int, correlation: int, payload: bytes) -> bytes:
         if key == self._unknown:
-            return frames.error(correlation, "unknown_api_key")
+            return frames.error_frame(correlation, "unknown_api_key")
         asked = frames.decode_payload(frames.LAYOUTS[key][0], payload)
         if key == ApiKey.OPEN_STREAM:
             self._opened = correlation
@@ -131,11 +131,11 @@ def speed(generation: str, seconds: float, history: Path) -> bool:
         server.start()
         addresses, began = [Address(*listener.getsockname())], time.process_time()
         settings = live_run.LiveSettings(seconds=seconds, rate=0)
-        ran = asyncio.run(live_run.run(addresses, ACCESS, settings, file, live_run.Watcher()))
+        ran = asyncio.run(live_run.run_live(addresses, ACCESS, settings, file, live_run.Watcher()))
         used = time.process_time() - began
         server.terminate()
         listener.close()
-    verdict = judge(events(history))
+    verdict = judge_history(read_events(history))
     calls = sum(each["ok"] for each in verdict.calls.values())
     print(
         f"{ran.generation}: {calls / ran.seconds:,.0f} calls a second, {calls / used:,.0f} for each"
@@ -157,11 +157,11 @@ async def endurance(generation: str, seconds: float, history: Path) -> None:
 
     async with servers.running_demo(servers.DemoSettings(generation)) as demo:
         watching = asyncio.create_task(watch())
-        settings = live_run.LiveSettings(seconds=seconds, rate=300, plan=demo.plan(seconds))
+        settings = live_run.LiveSettings(seconds=seconds, rate=300, plan=demo.fault_plan(seconds))
         with history.open("wb") as file:
-            await live_run.run(demo.addresses, ACCESS, settings, file, live_run.Watcher())
+            await live_run.run_live(demo.addresses, ACCESS, settings, file, live_run.Watcher())
         watching.cancel()
-    verdict = judge(events(history))
+    verdict = judge_history(read_events(history))
     print(f"{verdict.acknowledged:,} records acknowledged; the judge exits with {verdict.exit()}")
 
 

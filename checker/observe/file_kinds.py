@@ -21,7 +21,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.observe.histories import formats, history_files
 from malachi_model.checker.observe.histories.history_files import HEAD, WHOLE_BYTES, HistoryFile
 from malachi_model.checker.observe.logs.json_documents import one_object_per_line
-from malachi_model.checker.observe.logs.lines import COLOUR, event_named, object_in
+from malachi_model.checker.observe.logs.lines import COLOUR, json_object_in, known_event_name
 from malachi_model.checker.observe.logs.log_format import Line, contains_event
 from malachi_model.checker.observe.pipes import STANDARD_INPUT, Pipe, open_pipe
 from malachi_model.checker.support import inputs
@@ -89,7 +89,7 @@ class Input:
         return "standard input" if self.path == STANDARD_INPUT else str(self.path)
 
     @property
-    def content(self) -> Path:
+    def content_path(self) -> Path:
         """The path of a regular file that holds this input's content."""
         return self.pipe.copy if self.pipe else self.path
 
@@ -111,8 +111,8 @@ def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Inpu
     pipe = None
     try:
         pipe = None if is_regular_file(path) else stack.enter_context(open_pipe(path))
-        sign = KindHint(kind) if kind else first_hint(pipe.copying_stream() if pipe else path)
-        if pipe and not sign.ends_reading:
+        sign = KindHint(kind) if kind else read_kind_hint(pipe.copying_stream() if pipe else path)
+        if pipe and not sign.must_stop_reading:
             pipe.copy_the_rest()
     except inputs.UnreadableError as error:
         return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
@@ -120,7 +120,9 @@ def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Inpu
     if sign.kind and not sign.is_quoted:
         return found
     try:
-        return Input(path, kind_of_content(HistoryFile(found.content, found.name), sign), pipe=pipe)
+        return Input(
+            path, kind_of_content(HistoryFile(found.content_path, found.name), sign), pipe=pipe
+        )
     except history_files.HistoryError as error:
         return Input(path, None, str(error), pipe)
 
@@ -135,12 +137,12 @@ class KindHint:
     is_binary: bool = False
 
     @property
-    def ends_reading(self) -> bool:
+    def must_stop_reading(self) -> bool:
         """Whether detection must stop here, and not wait for a pipe that may never end."""
         return self.is_binary or (self.kind == "events" and not self.is_quoted)
 
 
-def first_hint(source: Path | io.RawIOBase) -> KindHint:
+def read_kind_hint(source: Path | io.RawIOBase) -> KindHint:
     """Read a file up to its first event or header, and return what is known of the file's kind."""
     before, size = bytearray(), 0
     quoted: list[Kind] = []
@@ -165,10 +167,10 @@ def kind_of_line(line: bytes) -> Kind | None:
     Other text around the header or event is ignored.
     """
     try:
-        found: Line = object_in(COLOUR.sub(b"", line), is_native=True) or {}
+        found: Line = json_object_in(COLOUR.sub(b"", line), is_native=True) or {}
     except (MalformedError, orjson.JSONDecodeError, RecursionError):
         return None
-    if (event_named(found) and "node" in found) or "resourceLogs" in found:
+    if (known_event_name(found) and "node" in found) or "resourceLogs" in found:
         return "events"
     return BY_FORMAT.get(format_name(found))
 
@@ -190,11 +192,11 @@ def can_begin_toml(lines: bytes) -> bool:
 
 
 def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
-    """Detect the kind of a file from its whole content, if no single line determines it.
+    """Detect a file's kind from its content, when its first lines (`sign`) left that open.
 
     Raises HistoryError if the kind is unknown.
     """
-    head = source.head()
+    head = source.read_head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
         raise history_files.HistoryError(f"{source.name} is empty: there is nothing to judge")

@@ -51,7 +51,7 @@ class Pipe:
         except OSError as error:
             raise UnreadableError(error.strerror or str(error)) from None
 
-    def from_the_start(self) -> CallbackStream:
+    def stream_from_start(self) -> CallbackStream:
         """Return a stream of the pipe's whole content: the bytes already read, then the rest.
 
         The rest is not written to the temporary file.

@@ -16,7 +16,7 @@ import pytest
 from malachi_model.checker.commands.core import run_and_replay
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.file_kinds import detect_input
-from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.pipes import CallbackStream
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -134,9 +134,9 @@ def detected(content, tmp_path, monkeypatch, random):
         assert file.kind == pipe.kind
         assert bool(file.refusal) == (file.kind is None)
         if pipe.kind == "events":
-            assert pipe.pipe.from_the_start().readall() == content
+            assert pipe.pipe.stream_from_start().readall() == content
         elif pipe.kind:
-            assert pipe.content.read_bytes() == content
+            assert pipe.content_path.read_bytes() == content
         return file.kind
 
 
@@ -188,7 +188,7 @@ def test_whatever_the_reader_of_event_logs_finds_an_event_in_is_an_event_log(tmp
 
 def has_events(content):
     try:
-        return any(events_in(content.splitlines(keepends=True), LogReport()))
+        return any(events_from_lines(content.splitlines(keepends=True), LogReport()))
     except CommandError:
         return False
 

@@ -11,8 +11,8 @@ from random import Random
 
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.histories import native
-from malachi_model.checker.observe.histories.history_judge import judge as judge_history
-from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_format import KINDS
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
@@ -77,7 +77,7 @@ def stored(name):
 def judged(lines):
     """The report on a log, whose lines are objects."""
     report = LogReport()
-    judge_events(events_in(map(to_json_line, lines), report), EventLogJudge(report))
+    judge_events(events_from_lines(map(to_json_line, lines), report), EventLogJudge(report))
     return report
 
 
@@ -231,8 +231,8 @@ def first_alarming_cut(lines):
     """
     report = LogReport()
     judge = EventLogJudge(report)
-    for event in events_in(map(to_json_line, lines), report):
-        judge.take(event)
+    for event in events_from_lines(map(to_json_line, lines), report):
+        judge.add_event(event)
         if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
             cut = judged(lines[: event.place.line])
             if cut.impossible or cut.harm:

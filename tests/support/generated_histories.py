@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from itertools import count
 from random import Random
 
-from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from tests.support import history_oracle
@@ -342,7 +342,7 @@ class Compared:
 
 def judged(lines):
     """The verdict on the lines of a history."""
-    return judge(parse_events(enumerate(lines, 1)))
+    return judge_history(parse_events(enumerate(lines, 1)))
 
 
 def cluster_of(seed):

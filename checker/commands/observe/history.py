@@ -53,8 +53,12 @@ def judge_histories(
             verdict = judge_files(sources, is_complete=is_complete, tool=tool)
     except HistoryError as error:
         raise CommandError(str(error)) from None
-    lines = map(printable, history_report.lines(verdict))
+    lines = map(printable, history_report.report_lines(verdict))
     warnings = [verdict.cut] if verdict.cut else []
     return JudgeOutcome(
-        verdict.exit(), "conform-history", lambda: history_report.content(verdict), lines, warnings
+        verdict.exit(),
+        "conform-history",
+        lambda: history_report.json_report(verdict),
+        lines,
+        warnings,
     )

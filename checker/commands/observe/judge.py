@@ -66,14 +66,14 @@ class FileGroup:
     """The command-line arguments that named these files or their folders."""
 
     @property
-    def unrecognised(self) -> list[Input]:
-        """The inputs of no known kind. Among the logs of a run, each may be a damaged log."""
+    def unrecognised_inputs(self) -> list[Input]:
+        """The inputs whose kind was not detected; among a run's logs, they may be damaged logs."""
         return [each for each in self.inputs if each.kind is None]
 
-    def heading(self) -> list[str]:
+    def heading_lines(self) -> list[str]:
         """Return the report's first lines: the files, their kind, and any unrecognised ones."""
         assert self.kind
-        strays = {each.name: each.refusal for each in self.unrecognised}
+        strays = {each.name: each.refusal for each in self.unrecognised_inputs}
         names = [each for each in dict.fromkeys(self.names) if each not in strays]
         more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
         is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
@@ -173,7 +173,7 @@ def judge(
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether a path names a folder."""
+    """Return whether a path names an existing folder; `-` (standard input) never does."""
     return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
 
 
@@ -258,7 +258,7 @@ def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcom
         if group.kind not in OF_ONE_RUN or len(group.inputs) == 1:
             raise
         names = ", ".join(each.name for each in group.inputs)
-        strays = ", ".join(each.name for each in group.unrecognised)
+        strays = ", ".join(each.name for each in group.unrecognised_inputs)
         said = f"{error}. Not judged, because a run needs all its logs: {names}"
         advice = f". Leave out or replace {strays}" if strays else ""
         raise CommandError(said + advice, error.code, error.details) from None
@@ -273,13 +273,13 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
         return judge_event_logs(group.inputs, own)
     if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
         raise CommandError(refusal)
-    copies = {each.path: each.content for each in group.inputs if each.pipe}
+    copies = {each.path: each.content_path for each in group.inputs if each.pipe}
     paths = [each.path for each in group.inputs]
     if group.kind in IN_FOLDERS:
         from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415
 
         names = [each.name for each in group.inputs]
-        named = {each.name: each.content for each in group.inputs if each.pipe}
+        named = {each.name: each.content_path for each in group.inputs if each.pipe}
         if group.kind == "case":
             return run_and_replay.run_cases(names, named, **own)
         return run_and_replay.replay_recordings(names, named, **own)
@@ -290,8 +290,8 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
 
 
 def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> JudgeOutcome:
-    """Judge event logs. Raises CommandError if a mapping was applied to another kind of file."""
-    begun = {each.path: each.pipe.from_the_start() for each in inputs if each.pipe}
+    """Judge event logs. Raises CommandError if --mapping was used on another kind of file."""
+    begun = {each.path: each.pipe.stream_from_start() for each in inputs if each.pipe}
     outcome = judge_logs([each.path for each in inputs], begun, **options)
     if options["mapping"] and not outcome.content()["events"]:
         regular = (
@@ -306,7 +306,7 @@ def with_heading(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
     return replace(
         outcome,
         content=lambda: {"kind": group.kind, **outcome.content()},
-        lines=(line for part in (group.heading(), outcome.lines) for line in part),
+        lines=(line for part in (group.heading_lines(), outcome.lines) for line in part),
     )
 
 
@@ -357,7 +357,7 @@ def judge_and_show_all(
         if error:
             complain(error)
         exits.append(code)
-        unjudged += group.inputs if error else group.unrecognised
+        unjudged += group.inputs if error else group.unrecognised_inputs
         names = [each.name for each in group.inputs]
         entries.append(
             {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}

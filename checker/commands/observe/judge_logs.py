@@ -61,14 +61,14 @@ def judge_logs(
         is_interrupted = isinstance(error, KeyboardInterrupt)
         code = error.code if isinstance(error, CommandError) else Exit.UNFINISHED
         report.add_flaw("end", code, f"{str(error) or 'interrupted'}; judged up to there")
-        judging.end()
-    traced = list(tracer.with_causes())
+        judging.finish()
+    traced = list(tracer.traced_anomalies())
     causes = anomaly_lines(clients, traced, len(anomalies), is_judged=report.has_history)
-    lines = chain(causes, report.lines(KEPT if is_all else 1, require))
+    lines = chain(causes, report.report_lines(KEPT if is_all else 1, require))
     return JudgeOutcome(
         worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))]),
         "judge",
-        lambda: report.content() | {"anomalies": list(map(anomaly_json, traced))},
+        lambda: report.as_json() | {"anomalies": list(map(anomaly_json, traced))},
         (printable(cut_middle(line)) for line in lines),
         is_interrupted=is_interrupted,
     )
@@ -84,7 +84,7 @@ def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
 
 
 def warn_of_damage(sort: str, text: str) -> None:
-    """Print the warning `text` about a damaged log, unless its kind, `sort`, is in `AT_THE_END`.
+    """Print a warning about a damaged log at once, unless its `sort` is one of `AT_THE_END`.
 
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """
@@ -93,7 +93,7 @@ def warn_of_damage(sort: str, text: str) -> None:
 
 
 def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:
-    """Return the anomalies in a client history, if given; note in `report` if it is usable."""
+    """Return a client history's anomalies, if it is given; add its flaws to `report`."""
     if path is None:
         return []
     try:

@@ -16,14 +16,14 @@ from typing import BinaryIO, NoReturn
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.observe.histories.anomalies import ADVICE
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live import live_page, live_report, live_run
 from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, describe_error
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.diagnosis import Diagnosis
 from malachi_model.checker.observe.live.fault_commands import read_plan
-from malachi_model.checker.observe.live.history_recorder import text_of
+from malachi_model.checker.observe.live.history_recorder import safe_text
 from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -78,8 +78,8 @@ class LiveOptions:
     markdown: Path | None
     form: Format
 
-    def check(self) -> None:
-        """Raise CommandError for options that do not go together."""
+    def check_consistency(self) -> None:
+        """Raise CommandError for options that do not go together, or too long a --text."""
         if self.demo == bool(self.addresses):
             raise CommandError("give either the HOST:PORT of one or more nodes, or --demo")
         of_tls = {
@@ -105,27 +105,27 @@ class LiveOptions:
         defect = f" with the defect {self.wrong}" if self.wrong else ""
         return f"the demo{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
 
-    def settings(self) -> LiveSettings:
-        """Return the settings of the run. Raises CommandError."""
+    def run_settings(self) -> LiveSettings:
+        """Return the run's settings, with defaults and the fault plan. Raises CommandError."""
         default = DEMO if self.demo else LiveSettings()
         return LiveSettings(
             seconds=self.seconds or default.seconds,
             rate=default.rate if self.rate is None else self.rate,
             seed=self.seed,
             patience=self.patience or default.patience,
-            text=text_of(self.text),
+            text=safe_text(self.text),
             plan=read_plan(self.faults) if self.faults else None,
             awaits_faults=self.demo or self.seconds is None,
         )
 
-    def access(self) -> Access:
+    def node_access(self) -> Access:
         """Return the credentials and connection settings for the nodes. Raises CommandError."""
         if self.user is None and self.cert is None:
             raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
         mapped = {}
         for advertised, _, reached in (each.partition("=") for each in self.maps):
             mapped[parse_address(advertised, "--map")] = parse_address(reached, "--map")
-        tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
+        tls = client_tls_context(self.ca, self.cert, self.key) if self.tls else None
         password = "" if self.user is None else password_from_env()
         limits = self.timeout, self.logins
         return Access(self.user, password, tls, self.server_name, mapped, *limits, self.cert)
@@ -147,10 +147,10 @@ def password_from_env() -> str:
     return os.environ[PASSWORD]
 
 
-def client_tls(
+def client_tls_context(
     ca: Path | None, cert: Path | None = None, key: Path | None = None
 ) -> ssl.SSLContext:
-    """Return a TLS context that verifies servers. Raises CommandError."""
+    """Return a TLS context that verifies servers and presents any `cert`. Raises CommandError."""
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
@@ -176,19 +176,19 @@ def load_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> s
     return context
 
 
-def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
+def server_tls_context(cert: Path, key: Path | None) -> ssl.SSLContext:
     """Return the TLS context of a demo node. Raises CommandError."""
     return load_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
 
 
 def run_live_test(asked: LiveOptions) -> Exit:
     """Run clients against a cluster, judge their history, and write the reports."""
-    asked.check()
-    settings = asked.settings()
+    asked.check_consistency()
+    settings = asked.run_settings()
     run: Run = partial(_test_demo, asked, settings)
     if not asked.demo:
         addresses = list(map(parse_address, asked.addresses))
-        run = partial(live_run.run, addresses, asked.access(), settings)
+        run = partial(live_run.run_live, addresses, asked.node_access(), settings)
     for each in filter(None, (asked.junit, asked.markdown)):
         if not each.parent.is_dir():
             raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
@@ -196,7 +196,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
     with REQUEST:
         with _signals_as_interrupts():
             ran = _run_and_record(run, history)
-        verdict = judge(events(history))
+        verdict = judge_history(read_events(history))
         # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
         verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
         diagnosis = Diagnosis(history, verdict.anomalies)
@@ -244,7 +244,7 @@ def _run_and_record(run: Run, history: Path) -> RunFacts:
 
 
 def _is_interrupted() -> bool:
-    """Return whether the user has asked to stop."""
+    """Return whether the user has asked to stop, with Ctrl-C or another signal."""
     return REQUEST.is_made
 
 
@@ -259,27 +259,27 @@ async def _test_demo(
     if asked.tls:
         with TemporaryDirectory() as folder:
             cert, key = servers.make_certificate(Path(folder))
-            access = replace(access, tls=client_tls(cert))
-            wanted = replace(wanted, tls=server_tls(cert, key))
+            access = replace(access, tls=client_tls_context(cert))
+            wanted = replace(wanted, tls=server_tls_context(cert, key))
     async with servers.running_demo(wanted) as demo:
-        settings = replace(settings, plan=demo.plan(settings.seconds))
-        return await live_run.run(demo.addresses, access, settings, file, watcher)
+        settings = replace(settings, plan=demo.fault_plan(settings.seconds))
+        return await live_run.run_live(demo.addresses, access, settings, file, watcher)
 
 
 def _write_reports(asked: LiveOptions, result: live_report.LiveResult) -> None:
     """Print the result, and write each requested report file."""
     if asked.form == "json":
-        output.write_json("conform-live", live_report.content(result))
+        output.write_json("conform-live", live_report.json_report(result))
     else:
         is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
-        for line in live_report.annotations(result) if is_in_action else ():
+        for line in live_report.github_annotations(result) if is_in_action else ():
             output.say(printable(line))
-        for line in live_report.lines(result):
+        for line in live_report.report_lines(result):
             output.say("\n".join(live_report.wrap_line(printable(line))))
     for path, text in (
-        (result.page, live_page.html),
-        (asked.junit, live_report.junit),
-        (asked.markdown, live_report.markdown),
+        (result.page, live_page.html_report),
+        (asked.junit, live_report.junit_report),
+        (asked.markdown, live_report.markdown_report),
     ):
         if path is not None:
             output.write_file(path, text(result))
@@ -297,7 +297,7 @@ def serve_demo(
     if key and not cert:
         raise CommandError("--key needs --cert")
     login = None if user is None else (user, password_from_env())
-    tls = server_tls(cert, key) if cert else None
+    tls = server_tls_context(cert, key) if cert else None
     wanted = servers.DemoSettings(
         (generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS
     )

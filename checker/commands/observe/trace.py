@@ -71,7 +71,7 @@ class EventLogFile:
         self.lines += lines.count(b"\n")
         self._events.update(EVENT.findall(lines))
 
-    def judge_advice(self) -> str:
+    def next_step_advice(self) -> str:
         """Return advice on which `judge` command suits the kinds of events in this log.
 
         The tracer cannot see every kind of event, so without `--require` no log of it passes.
@@ -154,5 +154,5 @@ def trace(
     events = log.lines - len(("header", "footer"))
     if not events:
         raise CommandError(f"{node} had no event: trace it while clients use it", Exit.NOTHING)
-    complain(f"detached after {counted(events, 'event')}; {log.judge_advice()}")
+    complain(f"detached after {counted(events, 'event')}; {log.next_step_advice()}")
     return Exit.OK

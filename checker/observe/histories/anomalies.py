@@ -30,8 +30,8 @@ ADVICE = " into the header"
 """The last words of each note that advises the user to change the history's header."""
 
 
-def brief(text: str) -> str:
-    """Return text for a report, cut after `LONGEST` characters and then followed by its length."""
+def shorten(text: str) -> str:
+    """Return a text unchanged if short, else its first `LONGEST` characters and its length."""
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
 
 
@@ -52,7 +52,7 @@ class HistoryClient(NamedTuple):
     node: str | None = None
 
     def __str__(self) -> str:
-        return brief(self.name) + ("" if self.node is None else f" through {brief(self.node)}")
+        return shorten(self.name) + ("" if self.node is None else f" through {shorten(self.node)}")
 
 
 class Sighting(NamedTuple):
@@ -83,17 +83,17 @@ class AffectedRecord(NamedTuple):
     offset: int | None = None
 
     def __str__(self) -> str:
-        said = repr(brief(self.value))
+        said = repr(shorten(self.value))
         if self.key is not None:
-            said += f" of key {brief(self.key)!r}"
+            said += f" of key {shorten(self.key)!r}"
         if self.offset is not None:
             said += f" at offset {self.offset}"
-        said += f" in {brief(self.topic)}"
+        said += f" in {shorten(self.topic)}"
         if not self.sends:
             return said
         acknowledged = ", acknowledged" * any(each.outcome == "ok" for each in self.sends)
         producer, spot, *_ = self.sends[0]
-        return f"{said} (sent by {brief(producer.name)} on {spot}{acknowledged})"
+        return f"{said} (sent by {shorten(producer.name)} on {spot}{acknowledged})"
 
 
 @dataclass(slots=True)
@@ -161,7 +161,7 @@ class Anomalies:
         """Return whether an anomaly of this kind was already recorded for the subject `about`."""
         return (kind, about) in self._found
 
-    def in_order(self) -> list[Anomaly]:
+    def sorted_by_line(self) -> list[Anomaly]:
         """Return the anomalies, sorted by the input line on which each was first seen."""
         return [each for _, each in sorted(self._found.values(), key=lambda each: each[0])]
 

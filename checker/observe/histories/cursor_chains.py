@@ -153,9 +153,9 @@ class PageStream:
             page.gaps += (Excuse.UNCOUNTED,)
         elif got.skipped:
             page.gaps, page.skipped = (*page.gaps, Excuse.COUNTED), got.skipped
-        if origin is None and records and not self.promise.is_repeating:
-            self._link_repeat(page)
-        self._link(page)
+        if origin is None and records and not self.promise.allows_repeats:
+            self._link_if_repeated(page)
+        self._attach_page(page)
         page.is_end = page.is_final and not records
         page.leads_to_final = page.is_final
         own, anywhere = self._own[page.reader], self._own[HistoryClient(page.reader.name)]
@@ -169,8 +169,8 @@ class PageStream:
             own[page.cursor] = anywhere[page.cursor] = page
             self._index_cursor(page.cursor, page)
 
-    def _link_repeat(self, page: ReadPage) -> None:
-        """Link a page that was requested without a cursor, if it repeats an earlier page.
+    def _link_if_repeated(self, page: ReadPage) -> None:
+        """If a page that was requested without a cursor repeats one, give it the same parent.
 
         If an earlier such page of the same reader began with the same record, this page continues
         from the same place as that one.
@@ -179,8 +179,8 @@ class PageStream:
         if len(first.attempts) == 1:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
 
-    def _link(self, page: ReadPage) -> None:
-        """Add a page to its parent's children, or to the roots, and compute its digest."""
+    def _attach_page(self, page: ReadPage) -> None:
+        """Add a page to its parent's children or to the roots; hash all records up to it."""
         parent = page.parent
         before = 0 if parent is None else parent.digest
         if before is not None and not page.gaps:
@@ -200,7 +200,7 @@ class PageStream:
     def _index_cursor(self, cursor: str, page: ReadPage) -> None:
         """Index a page by its cursor, and note if other records have led to that cursor too."""
         handed = self._handed.setdefault(cursor, page)
-        if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
+        if page.digest is None or self.promise.allows_repeats:  # there a cursor is several places
             return
         first = self._answered.setdefault(cursor, page)
         if first.digest is not None and first.digest != page.digest:
@@ -295,8 +295,8 @@ class ReaderState:
 
     def walk(self, stream: PageStream) -> Iterator[ReadPage]:
         """Yield each page of a stream, with this state set to what its reader got before it."""
-        stack = [(page, self.state()) for page in reversed(stream.roots)]
-        empty = self.state()
+        stack = [(page, self.checkpoint()) for page in reversed(stream.roots)]
+        empty = self.checkpoint()
         while stack:
             page, state = stack.pop()
             self.restore(state)
@@ -306,12 +306,12 @@ class ReaderState:
                 if len(page.children) != 1:
                     break
                 page = page.children[0]
-            state = self.state()
+            state = self.checkpoint()
             stack += ((each, state) for each in reversed(page.children))
         self.restore(empty)
 
     def _note_gaps(self, page: ReadPage) -> None:
-        """Note the gaps that a page reports, before its records are added."""
+        """Note the reasons why records may be missing at a page, before its records are added."""
         if page.gaps:
             self.gaps = self.gaps | dict.fromkeys(page.gaps, page.line)
             self.skips += page.skipped
@@ -321,13 +321,13 @@ class ReaderState:
         elif self.gapless == NEVER:
             self.gapless = len(self.got)
 
-    def next_copy(self, record: HistoryRecord, page: ReadPage) -> RecordCopy | None:
-        """Return the earliest stored copy that a delivered record can be, or None.
+    def match_copy(self, record: HistoryRecord, page: ReadPage) -> RecordCopy | None:
+        """Return which stored copy of a record the page delivers: the earliest possible one.
 
         Each attempt to send the record may store one copy. Returns None if no copy is left.
         """
         copies = record.copies
-        if len(copies) > 1 and not page.stream.promise.is_repeating:
+        if len(copies) > 1 and not page.stream.promise.allows_repeats:
             numbers = self.repeats.get(record)
             if numbers and len(numbers) == len(copies):
                 return None
@@ -353,10 +353,10 @@ class ReaderState:
         is_sent = copy.record.copies[copy.number + 1].begun < page.line
         return is_sent and missing is not None and missing.excuse is not None
 
-    def add(self, copy: RecordCopy, page: ReadPage) -> DeliveredCopy:
+    def add_delivery(self, copy: RecordCopy, page: ReadPage) -> DeliveredCopy:
         """Note that the reader received a copy of a record, and return the `DeliveredCopy`."""
         queue, at = copy.record.queue, len(self.got)
-        previous, latest, oldest = self.last.get(queue), copy, copy.ended
+        previous, latest, oldest = self.last.get(queue), copy, copy.all_stored_by
         if at >= self.gapless and oldest < self.oldest:
             self.oldest = oldest
         if previous is not None:
@@ -379,13 +379,13 @@ class ReaderState:
             yield found
             count += 1
 
-    def state(self) -> "State":
+    def checkpoint(self) -> "State":
         """Return a checkpoint of what the reader has received so far, for `restore`."""
         sizes = len(self.got), len(self.missing), len(self.passed)
         return sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete
 
     def restore(self, state: "State") -> None:
-        """Roll back what the reader has received to a checkpoint that `state` returned."""
+        """Roll back what the reader has received to a state that `checkpoint` returned."""
         sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete = state
         while len(self.got) > sizes[0]:
             copy, undone = self.got.popitem()
@@ -408,13 +408,13 @@ class ReaderState:
         """
         return Excuse.RESUMED in self.gaps or Excuse.OUTSIDE in self.gaps
 
-    def excuse(self, copy: RecordCopy, page: ReadPage) -> Excuse | None:
-        """Return why the reader may lack a record, or None; a counted skip is used up by this.
+    def use_excuse(self, copy: RecordCopy, page: ReadPage) -> Excuse | None:
+        """Return a valid reason why the reader lacks a record, such as retention, or None.
 
         If the reason is a page that reported how many records it skipped, one of those skips is
         used up.
         """
-        if not self.gaps or self._follows_the_gaps(copy):
+        if not self.gaps or self._is_after_last_gap(copy):
             return None
         first = copy.record.copies[0]
         for gap, line in sorted(self.gaps.items()):
@@ -428,7 +428,7 @@ class ReaderState:
                 return gap
         return None
 
-    def _follows_the_gaps(self, copy: RecordCopy) -> bool:
+    def _is_after_last_gap(self, copy: RecordCopy) -> bool:
         """Return whether a missing record comes after the reader's last possible skip.
 
         It does if the reader received an earlier record of the same key after that skip.
@@ -450,7 +450,7 @@ class ReaderState:
         """
         if copy.is_single and not page.is_final and copy.last_asked > page.line:
             return False
-        return page.stream.promise.is_repeating or copy.record.copies[0].begun < self.oldest
+        return page.stream.promise.allows_repeats or copy.record.copies[0].begun < self.oldest
 
 
 State = tuple[tuple[int, int, int], dict[Excuse, int], float, float, float, int]

@@ -12,7 +12,7 @@ from typing import Any
 import edn_format
 
 from malachi_model.checker.observe.histories import history_files
-from malachi_model.checker.observe.histories.anomalies import LONGEST, brief
+from malachi_model.checker.observe.histories.anomalies import LONGEST, shorten
 from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
 
 PIECE = 1 << 17
@@ -42,7 +42,7 @@ def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tupl
     """
     piece: list[tuple[int, str]] = []
     size = 0
-    for line, text in form_texts(source, lines or source.lines(history_files.WHOLE_BYTES)):
+    for line, text in split_forms(source, lines or source.lines(history_files.WHOLE_BYTES)):
         piece.append((line, text))
         size += len(text)
         if size > PIECE:
@@ -51,7 +51,7 @@ def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tupl
     yield from parse_batch(source, piece)
 
 
-def form_texts(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
+def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
     """Yield the line number and unparsed text of each top-level EDN value. Raises HistoryError."""
     text = history_files.join_lines(lines)
     at, end = 0, len(text.rstrip())
@@ -66,7 +66,7 @@ def form_texts(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
         try:
             form, at = form_at(text, at, end)
         except ValueError as error:
-            raise source.error(line, str(error)) from None
+            raise source.error_at(line, str(error)) from None
         yield line, form
 
 
@@ -111,7 +111,7 @@ def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[t
     except ValueError as error:
         if len(piece) == 1:
             said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
-            raise source.error(piece[0][0], f"it is not EDN ({brief(said)})") from None
+            raise source.error_at(piece[0][0], f"it is not EDN ({shorten(said)})") from None
         found = []
     if len(piece) == 1:
         yield from ((piece[0][0], each) for each in found)
@@ -125,7 +125,7 @@ def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[t
 def parse_forms(text: str) -> list[Any]:
     """Parse a text into its EDN values, registering its tags as ignored. Raises ValueError."""
     for tag in set(TAG.findall(text)) - BUILT_IN:
-        edn_format.add_tag(tag, untagged)
+        edn_format.add_tag(tag, drop_tag)
     try:
         found: list[Any] = edn_format.loads_all(text, write_ply_tables=False)
     except (ArithmeticError, AttributeError, LookupError, NotImplementedError, TypeError) as error:
@@ -135,7 +135,7 @@ def parse_forms(text: str) -> list[Any]:
     return found
 
 
-def untagged(element: object) -> object:
+def drop_tag(element: object) -> object:
     """Return a tagged EDN element without its tag: only the maps of a history matter."""
     return element
 

@@ -39,13 +39,13 @@ def split_line(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[Lin
 
     Any other object is opened, because each of its fields may hold the line that the tool printed.
     """
-    return text_parts(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
+    return split_text(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
 
 
-def text_parts(
+def split_text(
     text: str, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
-    """Yield a text's wanted JSON objects and other pieces, opening at most `depth` wrappers."""
+    """Yield a text's wanted JSON objects and other text, unwrapping JSON up to `depth` deep."""
     text, at = COLOUR.sub("", text), 0
     while depth and (begun := OBJECT.search(text, at)):
         try:
@@ -55,7 +55,7 @@ def text_parts(
         if before := text[at : begun.start()].strip(", \t"):
             yield LinePart(before, context)
             context += f" {before} "
-        yield from object_parts(found, is_wanted, context, depth)
+        yield from unwrap_object(found, is_wanted, context, depth)
         at = end
     if text[at:].strip():
         yield LinePart(text[at:], context)
@@ -67,7 +67,7 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
     return orjson.loads(text[start:end]), end  # which refuses what is not UTF-8
 
 
-def object_parts(
+def unwrap_object(
     found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
     """Yield a JSON object if `is_wanted` accepts it, or else the objects and text nested in it."""
@@ -87,7 +87,7 @@ def object_parts(
             context += f" {name}={value} "
     for each in inner:
         if isinstance(each, str):
-            yield from text_parts(each, is_wanted, context, depth - 1)
+            yield from split_text(each, is_wanted, context, depth - 1)
         else:
             yield LinePart(each, context)
 
@@ -103,8 +103,8 @@ class Writers:
     def __init__(self) -> None:
         self._known: dict[str, dict[frozenset[str], str]] = {}
 
-    def name(self, context: str, line: int, *, is_start: bool) -> str:
-        """Return the name of the tool that wrote a line; `is_start` marks a startup event."""
+    def identify(self, context: str, line: int, *, is_start: bool) -> str:
+        """Return the name of the tool that wrote a line, from the line's prefixes (`context`)."""
         context = context and CHANGING.sub("", context)
         named = " ".join(map("".join, NAME.findall(context)))
         words, known = frozenset(WORD.findall(context)), self._known.setdefault(named, {})

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from malachi_model.checker.observe.histories import anomalies, cursor_chains
-from malachi_model.checker.observe.histories.anomalies import NEVER, Anomalies, Effort, brief
+from malachi_model.checker.observe.histories.anomalies import NEVER, Anomalies, Effort, shorten
 from malachi_model.checker.observe.histories.cursor_chains import Excuse, Missing, PageStream
 from malachi_model.checker.observe.histories.records import (
     HistoryRecord,
@@ -58,10 +58,10 @@ class EndChecker:
         self._ends: defaultdict[PageStream, list[StreamEnd]] = defaultdict(list)
 
     def streams_of(self, queue: KeyQueue) -> Sequence[PageStream]:
-        """Return the streams from which readers received records with this key."""
+        """Return the streams from which readers received records of the key that `queue` holds."""
         return list(self._homes.get(queue, ()))
 
-    def prepare(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
+    def compute_due_records(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
         """Compute, for each stream, the records that a reader must have when it reaches the end."""
         due: dict[PageStream, list[HistoryRecord]] = {}
         for stream in streams:
@@ -87,20 +87,20 @@ class EndChecker:
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
     def note_missing(self, missing: Missing) -> None:
-        """Record that the current reader missed a record, and look for a valid reason.
+        """Record that the current reader missed a record: as excused if it has a valid reason.
 
-        A valid reason is a `Excuse`, such as a reported skip or retention.
+        A valid reason is an `Excuse`, such as a reported skip or retention.
         """
         self._effort.spend(2)
         self._reading.missing[missing.copy] = missing
-        missing.excuse = self._reading.excuse(missing.copy, missing.page)
+        missing.excuse = self._reading.use_excuse(missing.copy, missing.page)
         if missing.excuse is None:
             self._keep_missing(missing)
         elif missing.page.leads_to_final or missing.excuse is Excuse.RETENTION:
             self._excused[missing.excuse].add(missing.copy)
 
     def _keep_missing(self, missing: Missing) -> None:
-        """Remember a missing record, and charge that to the work budget."""
+        """Keep a missing record for the report. Raises TooMuchWorkError if there are too many."""
         self.missing.append(missing)
         self._effort.spend(Effort.KEPT)
 
@@ -115,7 +115,7 @@ class EndChecker:
         self._effort.spend(reading.complete - start)
         if not page.is_end:
             return
-        state = reading.state()
+        state = reading.checkpoint()
         self._effort.spend(len(due) - reading.complete)
         for copy in due[reading.complete :]:
             if copy not in reading.got:
@@ -126,7 +126,7 @@ class EndChecker:
     def _judge_lacking(self, copy: RecordCopy, page: cursor_chains.ReadPage) -> None:
         """Judge a stored record that the reader has not received by the end of the stream.
 
-        The record is noted as missing, as explained by a `Excuse` such as a reported skip, or as
+        The record is noted as missing, as explained by an `Excuse` such as a reported skip, or as
         undecided.
         """
         known = self._reading.missing.get(copy)
@@ -135,11 +135,15 @@ class EndChecker:
                 self._keep_missing(Missing(copy, page))
         elif copy.due < page.began:
             self.note_missing(Missing(copy, page))
-        elif copy.due == NEVER and copy.begun < page.began and not self._reading.excuse(copy, page):
+        elif (
+            copy.due == NEVER
+            and copy.begun < page.began
+            and not self._reading.use_excuse(copy, page)
+        ):
             self._disputed.add(copy)
 
     def judge_unplaced(self) -> None:
-        """Note each required record of an unknown stream as missing or as excused.
+        """Note as missing or as excused each required record whose stream no reader shows.
 
         Such a record could be in any stream of its topic, so the final pages of all those streams
         are considered together.
@@ -167,7 +171,7 @@ class EndChecker:
                     skips -= gap is Excuse.COUNTED
                     self._excused[gap].add(copy)
 
-    def count(
+    def count_records(
         self,
         streams: Sequence[PageStream],
         ledger: Ledger,
@@ -180,7 +184,7 @@ class EndChecker:
         for record in ledger.records.values():
             delivered = sum(each.delivered < NEVER for each in record.copies)
             acknowledged = sum(each.outcome == "ok" for each in record.attempts)
-            is_whole = delivered and streams[0].promise.is_repeating
+            is_whole = delivered and streams[0].promise.allows_repeats
             verdict.acknowledged += acknowledged
             verdict.confirmed += acknowledged if is_whole else min(acknowledged, delivered)
             if not found.has("lost", record):
@@ -193,7 +197,7 @@ class EndChecker:
             verdict.finished_readings += len(ended)
             if unread and stream.final_readers and not ended:
                 verdict.notes.append(
-                    f"stream {brief(stream.name)} of {brief(stream.topic)} was not read to the "
+                    f"stream {shorten(stream.name)} of {shorten(stream.topic)} was not read to the "
                     "end: no final reading ends with an empty page"
                 )
         if unread & self._excused[Excuse.RETENTION]:
@@ -222,7 +226,7 @@ def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
     `end` is the last page of that reader's read to the end of the stream.
     """
     first, line = copy.record.copies[0], end.gaps.get(gap, 0)
-    if gap is Excuse.RETENTION and not end.page.stream.promise.is_repeating:
+    if gap is Excuse.RETENTION and not end.page.stream.promise.allows_repeats:
         return first.begun < min(line, end.oldest)
     return (first.delivered if gap is Excuse.RESUMED else first.begun) < line
 

@@ -10,10 +10,10 @@ from typing import Any
 import orjson
 
 from malachi_model.checker.observe.histories import history_files, kafka
-from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, brief
+from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, shorten
 from malachi_model.checker.observe.histories.history_files import HEAD, HistoryError, HistoryFile
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import FORMAT, events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import FORMAT, read_events
 from malachi_model.checker.support.inputs import encoding_of
 
 
@@ -94,9 +94,9 @@ The most specific pattern comes first.
 
 def detect_format(source: HistoryFile) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
-    head = source.head()
+    head = source.read_head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
-    found = next(objects_in(text), None)
+    found = next(json_objects_in(text), None)
     is_ours = str((found or {}).get("format")).startswith("malachi-") or is_native_json(text)
     if not is_ours and "\0" not in text and (kind := format_by_lines(source)):
         return kind
@@ -137,7 +137,7 @@ def is_native_json(text: str) -> bool:
     return bool(ARRAY.match(text) or INDENTED.match(text)) and FORMAT in text.replace("\\/", "/")
 
 
-def objects_in(text: str) -> Iterator[dict[str, Any]]:
+def json_objects_in(text: str) -> Iterator[dict[str, Any]]:
     """Yield the JSON objects of a text that has one object per line, or is a single object."""
     lines = [line.strip() for line in text.split("\n")]
     for each in [*(line for line in lines if line.startswith("{")), text]:
@@ -162,7 +162,7 @@ def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
         raise unsupported_error(source, "an ITF trace, as Apalache and Quint write it")
     if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
         return Kind.NATIVE  # without its header, which the native reader asks for
-    keys = brief(", ".join(list(found)[:3])) or "nothing in it"
+    keys = shorten(", ".join(list(found)[:3])) or "nothing in it"
     raise unsupported_error(source, f"JSON with {keys}")
 
 
@@ -212,13 +212,13 @@ def unsupported_error(source: HistoryFile, looks: str) -> HistoryError:
 
 
 def judge_native(source: HistoryFile) -> HistoryVerdict:
-    """Judge a history that has to be in our own format. Raises HistoryError."""
+    """Judge a history file. Raises HistoryError unless it is valid and in our own format."""
     if detect_format(source) is not Kind.NATIVE:
         raise HistoryError(
             f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
             "events: judge it with `malachi-model judge FILE`"
         )
-    return judge(events(source))
+    return judge_history(read_events(source))
 
 
 def format_for_tool(source: HistoryFile, tool: str) -> Kind:
@@ -227,7 +227,7 @@ def format_for_tool(source: HistoryFile, tool: str) -> Kind:
         return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
     if (kind := format_by_lines(source)) and kind is not Kind.VERIFIABLE:
         return kind
-    head = source.head()
+    head = source.read_head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
     return Kind.JEPSEN_JSON if JSON_OBJECT.match(text) else Kind.JEPSEN_EDN
 
@@ -238,11 +238,11 @@ def judge_files(
     """Judge one client history, or several Kafka logs; `tool` overrides format detection."""
     kinds = [format_for_tool(source, tool) if tool else detect_format(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
-        return kafka.judge(sources, is_complete=is_complete)
+        return kafka.judge_client_logs(sources, is_complete=is_complete)
     pairs = zip(sources, kinds, strict=True)
     source, kind = next(each for each in pairs if each[1] is not Kind.VERIFIABLE)
     if len(sources) > 1:
-        said = "is no log" if source.head().strip() else "is empty, and no log"
+        said = "is no log" if source.read_head().strip() else "is empty, and no log"
         raise HistoryError(
             f"{source.name} {said} of Kafka's verifiable tools: "
             "only their logs are read together, and any other history is judged alone"
@@ -253,7 +253,7 @@ def judge_files(
                 f"{source.name} marks the readings that reached the end with `final`: "
                 "leave out --complete, which is for formats without such a mark"
             )
-        return judge(events(source))
+        return judge_history(read_events(source))
     from malachi_model.checker.observe.histories import jepsen  # noqa: PLC0415 - slow to import, and rare
 
     return jepsen.judge_file(source, is_edn=kind is Kind.JEPSEN_EDN, is_complete=is_complete)

@@ -38,8 +38,8 @@ class HistoryFile:
     label: str = ""
     """The file's short name for reports; empty if only one file is judged."""
 
-    def head(self) -> bytes:
-        """Return the first bytes of the file. Raises HistoryError."""
+    def read_head(self) -> bytes:
+        """Return the first `HEAD` bytes of the file. Raises HistoryError."""
         try:
             with self.path.open("rb") as file:
                 return file.read(HEAD)
@@ -51,9 +51,9 @@ class HistoryFile:
         try:
             yield from inputs.read_lines(self.path, longest)
         except UnreadableError as error:
-            raise self.error(error.line, str(error)) from None
+            raise self.error_at(error.line, str(error)) from None
 
-    def values(self) -> Iterator[tuple[int, Any]]:
+    def json_values(self) -> Iterator[tuple[int, Any]]:
         """Yield the JSON value of each line, or of each element if the file is one array.
 
         Each value comes with its line number. Elements on the same line get consecutive numbers, so
@@ -78,7 +78,7 @@ class HistoryFile:
                 raise Cutoff(f"{self.name} was cut off: {said}") from None
             raise HistoryError(error.with_location(Path(self.name))) from None
 
-    def error(self, line: int | None, said: str) -> HistoryError:
+    def error_at(self, line: int | None, said: str) -> HistoryError:
         """Return a HistoryError that names this file and, if one is given, the line."""
         if line is None:
             return HistoryError(f"{self.name} cannot be read: {said}")
@@ -103,7 +103,7 @@ def join_lines(lines: Iterator[tuple[int, bytes]]) -> str:
 
 
 def array_entries(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield each JSON array entry with its line, raised where needed to keep numbers increasing."""
+    """Yield (line, entry) for a JSON array; entries on one line get consecutive numbers."""
     at, counted, line, number = text.index("["), 0, 1, 0
     start, window = 0, text[:LINE_BYTES]
     while text[at : at + 1] != "]":
@@ -144,7 +144,7 @@ def skip_space(text: str, at: int) -> int:
 def open_sources(
     paths: Sequence[Path], copies: Mapping[Path, Path] | None = None
 ) -> Iterator[list[HistoryFile]]:
-    """Open the paths as sources that can be read repeatedly.
+    """Yield a `HistoryFile` for each path; a pipe is copied, so that it can be read again.
 
     Raises HistoryError. `-` is standard input. `copies` has a file with the content of each pipe
     that was already read.

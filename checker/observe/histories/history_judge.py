@@ -4,7 +4,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from malachi_model.checker.observe.histories import anomalies, native
-from malachi_model.checker.observe.histories.anomalies import Anomalies, HistoryVerdict, Spot, brief
+from malachi_model.checker.observe.histories.anomalies import (
+    Anomalies,
+    HistoryVerdict,
+    Spot,
+    shorten,
+)
 from malachi_model.checker.observe.histories.cursor_chains import PageStream, ReadPage
 from malachi_model.checker.observe.histories.history_files import Cutoff
 from malachi_model.checker.observe.histories.native import CommitCall, Committed, Consume, Event
@@ -26,7 +31,7 @@ class Commits:
     last_acknowledged: float = anomalies.NEVER
 
     @property
-    def ended(self) -> float:
+    def effective_by(self) -> float:
         """The input line by which all these commits had taken effect; `NEVER` if it is unknown."""
         return self.last_acknowledged if self.acknowledged == self.possible else anomalies.NEVER
 
@@ -40,11 +45,13 @@ class Positions:
     own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
     """The input line on which the last acknowledged commit began, by node and consumer group."""
 
-    def begin(self, asked: CommitCall) -> None:
+    def begin_commit(self, asked: CommitCall) -> None:
         """Count a commit call that has begun as one that may take effect."""
         self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
 
-    def end(self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome) -> None:
+    def end_commit(
+        self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome
+    ) -> None:
         """Record the outcome of a commit call that ran from line `began` to `line`."""
         group = group_of(asked)
         commits = self.commits[group, asked.cursor]
@@ -62,17 +69,18 @@ class Positions:
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:
-        """Report a wrong group position; `own` is the line of the node's last acked commit.
+        """Report an anomaly if a node answers a wrong position (`cursor`) for a consumer group.
 
         It must have been committed, and no later commit at the same node may have replaced it.
         """
         commits = self.commits.get((group_of(asked), cursor))
         is_known = commits is not None and commits.possible > 0
-        if commits is not None and is_known and commits.ended >= own:
+        if commits is not None and is_known and commits.effective_by >= own:
             return
         seen = anomalies.Sighting(Spot(line), asked.client, asked.stream)
-        how = f"group {brief(asked.group)!r} is at {brief(cursor)} in stream {brief(asked.stream)}"
-        how += f" of {brief(asked.topic)}, as {asked.client} is answered, and "
+        how = f"group {shorten(asked.group)!r} is at {shorten(cursor)} in stream "
+        how += f"{shorten(asked.stream)} of {shorten(asked.topic)}, "
+        how += f"as {asked.client} is answered, and "
         if is_known:
             how += f"that node had acknowledged a later commit, from line {own}"
             self.found.add("position", line, None, seen, how, Spot(own))
@@ -99,7 +107,7 @@ class NativeHistory:
         """The calls that have not ended, by id, each with the data noted when it began."""
 
     def add_event(self, line: int, event: Event) -> None:
-        """Process the next event of the history."""
+        """Record the next event of the history: its header, a call's start or end, or a fault."""
         if isinstance(event, native.Promise):
             self._promise, self._ledger = event, Ledger(event)
             return
@@ -109,11 +117,11 @@ class NativeHistory:
                 self._end_call(line, event)
             case native.Produce():
                 self._verdict.produced += len(event.records)
-                self._open[event.id] = event, self._ledger.begin(line, event)
+                self._open[event.id] = event, self._ledger.begin_produce(line, event)
             case Consume():
                 self._open[event.id] = event, self._stream_of(event).begin_page(line, event)
             case CommitCall():
-                self._positions.begin(event)
+                self._positions.begin_commit(event)
                 self._stream_of(event).note_commit(event.client.name, line)
                 self._open[event.id] = event, line
             case Committed():
@@ -137,14 +145,14 @@ class NativeHistory:
         elif isinstance(noted, ReadPage):
             if got.outcome == "ok" and isinstance(asked, Consume):
                 self._verdict.delivered += len(got.records)
-                records = [self._ledger.record(asked.topic, *each) for each in got.records]
+                records = [self._ledger.intern_record(asked.topic, *each) for each in got.records]
                 noted.stream.fill_page(line, noted, asked.origin, got, tuple(records))
         elif isinstance(asked, CommitCall):
-            self._positions.end(line, noted, asked, got.outcome)
+            self._positions.end_commit(line, noted, asked, got.outcome)
         elif isinstance(asked, Committed) and got.cursor is not None:
             self._positions.check_position(line, noted, asked, got.cursor)
 
-    def end(self) -> HistoryVerdict:
+    def judge_collected(self) -> HistoryVerdict:
         """Judge the events collected so far, and return the verdict."""
         verdict = self._verdict
         for asked, _ in self._open.values():
@@ -152,11 +160,11 @@ class NativeHistory:
         StreamJudge(self._ledger, self._promise, self._found, verdict).judge(
             list(self._streams.values())
         )
-        verdict.anomalies = self._found.in_order()
+        verdict.anomalies = self._found.sorted_by_line()
         return verdict
 
 
-def judge(events: Iterable[tuple[int, Event]]) -> HistoryVerdict:
+def judge_history(events: Iterable[tuple[int, Event]]) -> HistoryVerdict:
     """Judge a client history, or the part that exists if it is truncated. Raises HistoryError."""
     history = NativeHistory()
     cut = ""
@@ -166,6 +174,6 @@ def judge(events: Iterable[tuple[int, Event]]) -> HistoryVerdict:
                 history.add_event(line, event)
         except Cutoff as error:
             cut = str(error)
-        verdict = history.end()
+        verdict = history.judge_collected()
     verdict.cut = cut
     return verdict

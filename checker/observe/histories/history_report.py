@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from malachi_model.checker.observe.histories import anomalies
-from malachi_model.checker.observe.histories.anomalies import Kind, Outcome, Sighting, Spot, brief
+from malachi_model.checker.observe.histories.anomalies import Kind, Outcome, Sighting, Spot, shorten
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import counted
 
@@ -20,7 +20,7 @@ RESULTS = {
 }
 
 
-def lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str]:
+def report_lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str]:
     """Yield the lines of the text report on a history.
 
     It lists at most `shown` readers, and `shown` anomalies of each kind.
@@ -48,7 +48,7 @@ def lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str
 
 
 def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
-    """Say how many records were sent, and how often any reader got one."""
+    """Return a phrase with the number of records sent, and of deliveries to all readers."""
     deliveries = "1 delivery" if verdict.delivered == 1 else f"{verdict.delivered:,} deliveries"
     return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
 
@@ -98,7 +98,7 @@ def format_counts(counts: Counter[Kind]) -> str:
     return ", ".join(f"{count:,} {kind}" for kind, count in sorted(counts.items()))
 
 
-def content(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
+def json_report(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
     """Return the content of the JSON report on a history."""
     return {
         "result": RESULTS[verdict.exit()],
@@ -122,13 +122,13 @@ def content(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
             "finished": verdict.finished_readings,
             "unplaced": verdict.unplaced,
         },
-        "anomalies": [anomaly_content(each) for each in verdict.anomalies],
+        "anomalies": [anomaly_json(each) for each in verdict.anomalies],
         "undecided": undecided_reasons(verdict),
         "notes": [*verdict.notes, *filter(None, [verdict.cut])],
     }
 
 
-def anomaly_content(anomaly: anomalies.Anomaly) -> dict[str, object]:
+def anomaly_json(anomaly: anomalies.Anomaly) -> dict[str, object]:
     """Return an anomaly as JSON.
 
     Its first observation is at the top level, and all its observations are in `seen`.
@@ -136,26 +136,26 @@ def anomaly_content(anomaly: anomalies.Anomaly) -> dict[str, object]:
     seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
     return {
         "kind": anomaly.kind,
-        **sighting_content(anomaly.first),
+        **sighting_json(anomaly.first),
         "text": anomaly.text,
-        "record": anomaly.record and record_content(anomaly.record),
-        "seen": [sighting_content(each) for each in seen],
-        "related": [spot_content(each) for each in anomaly.related],
+        "record": anomaly.record and record_json(anomaly.record),
+        "seen": [sighting_json(each) for each in seen],
+        "related": [spot_json(each) for each in anomaly.related],
     }
 
 
-def record_content(record: anomalies.AffectedRecord) -> dict[str, object]:
+def record_json(record: anomalies.AffectedRecord) -> dict[str, object]:
     """Return a record, with the attempts to produce it, as JSON."""
     return {
-        "topic": brief(record.topic),
-        "key": record.key and brief(record.key),
-        "value": brief(record.value),
+        "topic": shorten(record.topic),
+        "key": record.key and shorten(record.key),
+        "value": shorten(record.value),
         "offset": record.offset,
         "sends": [
             {
-                **spot_content(each.spot),
-                "producer": brief(each.producer.name),
-                "node": each.producer.node and brief(each.producer.node),
+                **spot_json(each.spot),
+                "producer": shorten(each.producer.name),
+                "node": each.producer.node and shorten(each.producer.node),
                 "outcome": OUTCOMES[each.outcome],
                 "ended": each.ended and each.ended.line,
             }
@@ -164,13 +164,13 @@ def record_content(record: anomalies.AffectedRecord) -> dict[str, object]:
     }
 
 
-def sighting_content(seen: Sighting) -> dict[str, object]:
+def sighting_json(seen: Sighting) -> dict[str, object]:
     """Return one observation of an anomaly as JSON: its reader, its stream and its line."""
     name, node = seen.reader
-    said = {"reader": brief(name), "node": node and brief(node), "stream": brief(seen.stream)}
-    return spot_content(seen.spot) | said
+    said = {"reader": shorten(name), "node": node and shorten(node), "stream": shorten(seen.stream)}
+    return spot_json(seen.spot) | said
 
 
-def spot_content(spot: Spot) -> dict[str, object]:
+def spot_json(spot: Spot) -> dict[str, object]:
     """Return a line number as JSON, with its file if there are several files."""
     return {"line": spot.line, "file": spot.file or None}

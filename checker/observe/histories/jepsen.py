@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.observe.histories import anomalies, history_files, offsets
-from malachi_model.checker.observe.histories.anomalies import HistoryClient, Sighting, Spot, brief
+from malachi_model.checker.observe.histories.anomalies import HistoryClient, Sighting, Spot, shorten
 from malachi_model.checker.observe.histories.edn import read_forms, term_text
 from malachi_model.checker.observe.histories.envelopes import Object, split_line
 from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
@@ -39,18 +39,18 @@ Operation = Mapping[str, Any]
 
 
 def judge_file(source: HistoryFile, *, is_edn: bool, is_complete: bool) -> anomalies.HistoryVerdict:
-    """Judge a history, or a log that has one operation a line. Raises HistoryError."""
+    """Judge a Jepsen history, or a log that contains its operations. Raises HistoryError."""
     try:
-        found = edn_operations(read_forms(source)) if is_edn else source.values()
-        return judge(source, found, is_complete=is_complete)
+        found = edn_operations(read_forms(source)) if is_edn else source.json_values()
+        return judge_operations(source, found, is_complete=is_complete)
     except HistoryError:
         log = PrintedOperations(source)
         if not (log.has_other_text and (log.edn if is_edn else log.json)):
             raise
     if log.damaged:
-        raise source.error(log.damaged, "it has only a part of an operation, or a damaged one")
+        raise source.error_at(log.damaged, "it has only a part of an operation, or a damaged one")
     found = edn_operations(read_forms(source, iter(log.edn))) if is_edn else iter(log.json)
-    verdict = judge(source, found, is_complete=is_complete)
+    verdict = judge_operations(source, found, is_complete=is_complete)
     if skipped := log.lines - len({line for line, _ in (log.edn if is_edn else log.json)}):
         verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an operation")
     return verdict
@@ -103,10 +103,10 @@ class PrintedOperations:
             self.has_other_text |= not PUNCTUATION.fullmatch(text)
 
 
-def judge(
+def judge_operations(
     source: HistoryFile, operations: Iterable[tuple[int, Any]], *, is_complete: bool
 ) -> anomalies.HistoryVerdict:
-    """Judge the operations of a history. Raises HistoryError."""
+    """Judge a Jepsen history, given as (line, operation) pairs. Raises HistoryError."""
     history = JepsenHistory(source)
     try:
         for line, operation in operations:
@@ -114,13 +114,13 @@ def judge(
                 history.add_entry(line, operation)
             except (AttributeError, IndexError, KeyError, TypeError, ValueError) as error:
                 named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-                said = f"it is not an operation of the kafka workload: {brief(named)}"
-                raise source.error(line, said) from None
+                said = f"it is not an operation of the kafka workload: {shorten(named)}"
+                raise source.error_at(line, said) from None
             except RecursionError:
-                raise source.error(line, "it is nested too deeply") from None
+                raise source.error_at(line, "it is nested too deeply") from None
     except RecursionError:
-        raise source.error(None, "a key is nested too deeply") from None
-    return history.verdict(is_complete=is_complete)
+        raise source.error_at(None, "a key is nested too deeply") from None
+    return history.judge_collected(is_complete=is_complete)
 
 
 @dataclass(slots=True, eq=False)
@@ -158,7 +158,7 @@ class JepsenKey:
     finals: dict[HistoryClient, ReadProgress] = field(default_factory=dict)
     """For each process, how far its latest read from the beginning of the key has come."""
 
-    def log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
+    def to_log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
         """Mark this key's complete reads as ended; return sends and reads as a `PartitionLog`.
 
         A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
@@ -189,7 +189,7 @@ class JepsenHistory:
         """The last poll of each process."""
 
     def add_entry(self, line: int, entry: object) -> None:
-        """Process the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
+        """Record an operation's start or end, or a fault. Raises an error for an invalid entry."""
         if not isinstance(entry, Mapping):
             raise TypeError("it is not a map")
         self._time += 1
@@ -210,7 +210,7 @@ class JepsenHistory:
         self._end_operation(who, line, kind, entry)
 
     def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
-        """Process the entry that ends a process's open operation."""
+        """Close the open operation of process `who`, and record its sends, polls or assignment."""
         began_line, began, asked = self._open.pop(who)
         name = term_text(asked["f"])
         if name not in KNOWN:
@@ -264,7 +264,7 @@ class JepsenHistory:
         steps: Sequence[Any],
         end: Spot | None,
     ) -> None:
-        """Count an operation's calls, and record each send among its `steps` with its offset."""
+        """Count an operation as a produce or consume call, and record each send in `steps`."""
         names = {term_text(each[0]) for each in steps} or {term_text(asked["f"])}
         for name, op in (("send", "produce"), ("poll", "consume")):
             if name in names:
@@ -307,8 +307,8 @@ class JepsenHistory:
         if moved or who in self._subscribed or kind != "ok":
             self._forget_positions(who)
 
-    def verdict(self, *, is_complete: bool) -> anomalies.HistoryVerdict:
-        """Judge the entries collected so far. Raises HistoryError."""
+    def judge_collected(self, *, is_complete: bool) -> anomalies.HistoryVerdict:
+        """Judge the entries so far, and return the verdict. Raises HistoryError."""
         for line, began, asked in self._open.values():
             try:
                 if (name := term_text(asked["f"])) in TRANSACTIONS:
@@ -319,11 +319,11 @@ class JepsenHistory:
                 elif name not in KNOWN:
                     self._others.setdefault(name, line)
             except (LookupError, RecursionError, TypeError, ValueError):
-                raise self._source.error(
+                raise self._source.error_at(
                     line, "it is not an operation of the kafka workload"
                 ) from None
         if not self._is_kafka:
-            others = brief(", ".join(sorted(self._others)))
+            others = shorten(", ".join(sorted(self._others)))
             raise HistoryError(
                 f"{self._source.name} is not a history of the kafka workload, whose operations are "
                 f"send, poll and txn{others and ': its operations are '}{others}"
@@ -334,15 +334,15 @@ class JepsenHistory:
             line, name = min((line, name) for name, line in self._others.items())
             more = f" (and {len(self._others) - 1:,} more)" if len(self._others) > 1 else ""
             verdict.unclear.append(
-                f"line {line}: {brief(name)}{more} is no operation of the kafka workload, and may "
-                "have sent or read records: rename it, or remove it if it does neither"
+                f"line {line}: {shorten(name)}{more} is no operation of the kafka workload, and "
+                "may have sent or read records: rename it, or remove it if it does neither"
             )
-        logs = [key.log(name, unlogged=bool(self._others)) for name, key in self._keys.items()]
+        logs = [key.to_log(name, unlogged=bool(self._others)) for name, key in self._keys.items()]
         for key in self._keys.values():
             finals = [each for each in key.finals.values() if each.time > key.acknowledged]
             verdict.final_readings += len({*finals, *filter(is_finished, key.finals.values())})
             verdict.finished_readings += sum(map(is_finished, key.finals.values()))
-        offsets.judge(logs, verdict, list(self._last.values()) if is_complete else [])
+        offsets.judge_offsets(logs, verdict, list(self._last.values()) if is_complete else [])
         if verdict.unread:
             verdict.notes.append(
                 f"a reading from the beginning reaches the end with {EMPTY_POLLS} empty polls in a "

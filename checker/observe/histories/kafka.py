@@ -43,12 +43,12 @@ REMAINS = re.compile(
 OF_RECORD = frozenset({"timestamp", "name", "key", "value", "topic", "partition", "offset"})
 
 
-def judge(sources: Iterable[HistoryFile], *, is_complete: bool) -> HistoryVerdict:
+def judge_client_logs(sources: Iterable[HistoryFile], *, is_complete: bool) -> HistoryVerdict:
     """Judge the logs of producers and consumers together. Raises HistoryError."""
     logs = Logs()
     for source in sources:
         read_log_file(logs, source)
-    return logs.to_verdict(is_complete=is_complete)
+    return logs.judge_partitions(is_complete=is_complete)
 
 
 def read_log_file(logs: "Logs", source: HistoryFile) -> None:
@@ -59,15 +59,15 @@ def read_log_file(logs: "Logs", source: HistoryFile) -> None:
         found = list(events_in(source, number, line))
         skipped += not found
         for context, event in found:
-            writer = writers.name(context, number, is_start=event["name"] == "startup_complete")
+            writer = writers.identify(context, number, is_start=event["name"] == "startup_complete")
             if writer not in tools:
                 tools[writer] = ClientLogParser(logs, source, writer)
             try:
-                tools[writer].take(number, event)
+                tools[writer].add_event(number, event)
             except (AttributeError, KeyError, TypeError) as error:
                 named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
                 said = f"it is no event of Kafka's verifiable tools: {named}"
-                raise source.error(number, said) from None
+                raise source.error_at(number, said) from None
         is_cut = not line.endswith(b"\n") and b"{" in line and not line.rstrip().endswith(b"}")
         if is_cut and any(each.is_sending for each in tools.values()):
             said = f"{source.name} ends in the middle of line {number}"
@@ -76,7 +76,7 @@ def read_log_file(logs: "Logs", source: HistoryFile) -> None:
         said = "has no event of Kafka's verifiable tools: give the output of the tool"
         raise HistoryError(f"{source.name} {said}")
     for each in tools.values():
-        each.end()
+        each.finish()
     if skipped:
         logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
 
@@ -96,11 +96,11 @@ def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[s
             yield context, found
         else:
             said = f"it has a record, and {quote(found.get('name'))} is no event"
-            raise source.error(number, f"{said} of Kafka's verifiable tools")
+            raise source.error_at(number, f"{said} of Kafka's verifiable tools")
     is_damaged |= not has_event and bool(NAMED.search(line.decode(errors="replace")))
     if is_damaged and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
         said = "it has an event that is not one line of JSON"
-        raise source.error(number, f"{said}: give the output as the tool printed it")
+        raise source.error_at(number, f"{said}: give the output as the tool printed it")
 
 
 def is_event(found: Object) -> bool:
@@ -156,8 +156,8 @@ class Logs:
     open_topics: set[str | None] = field(default_factory=set)
     """The topics of those producers; None for a producer that logged no send."""
 
-    def to_verdict(self, *, is_complete: bool) -> HistoryVerdict:
-        """Judge the partitions. Raises HistoryError."""
+    def judge_partitions(self, *, is_complete: bool) -> HistoryVerdict:
+        """Judge the sends and reads of all partitions; return the verdict. Raises HistoryError."""
         if not self.producers:
             raise HistoryError(
                 "the logs of consumers alone do not say what was acknowledged: "
@@ -187,7 +187,7 @@ class Logs:
                 "consumers; if not, leave out --complete"
             )
         logs += (PartitionLog(topic, left) for topic, left in self.uncertain.items())
-        offsets.judge(logs, verdict, self.consumers if is_complete else [])
+        offsets.judge_offsets(logs, verdict, self.consumers if is_complete else [])
         if is_complete:
             verdict.final_readings = verdict.finished_readings = 1
         if self.open_producers:
@@ -211,7 +211,7 @@ class Logs:
         }
         seen: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
         for partition, runs in self.runs.items():
-            for offset, value in (cell for run in runs for cell in run.cells()):
+            for offset, value in (cell for run in runs for cell in run.received()):
                 if (partition, offset) not in known:
                     seen[partition[0], value].add((partition, offset))
         firsts = {
@@ -219,7 +219,7 @@ class Logs:
             for partition, found in self.sent.items()
         }
 
-        def likelihood(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
+        def likelihood_key(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
             """Return a sort key for how likely a failed send's record is at a partition and offset.
 
             An offset below the first acknowledged one ranks lower, because its record may be from
@@ -227,7 +227,7 @@ class Logs:
             """
             return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
 
-        free = {record: sorted(places, key=likelihood) for record, places in seen.items()}
+        free = {record: sorted(places, key=likelihood_key) for record, places in seen.items()}
         for topic, found in self.uncertain.items():
             left = []
             for each in found:
@@ -246,26 +246,27 @@ def judge_stops(log: PartitionLog, stops: list[ConsumerStop], acknowledged: int)
     stop is compared with all reads of the partition, so the order of the files does not matter.
     `acknowledged` is the time of the partition's last acknowledgement.
     """
-    runs = sorted(log.runs, key=lambda run: run.first)
-    firsts = [run.first for run in runs]
-    delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
+    runs = sorted(log.runs, key=lambda run: run.first_offset)
+    firsts = [run.first_offset for run in runs]
+    delivered = sorted({offset for run in log.runs for offset, _ in run.received()})
     highest = max((each.offset for each in log.sent if each.offset is not None), default=-1)
     unclear = []
     for run, spot, when, is_orderly in stops:
-        beyond = bisect_right(delivered, run.last)
+        beyond = bisect_right(delivered, run.last_offset)
         if when < acknowledged or beyond == len(delivered):
             continue
-        later = range(bisect_right(firsts, run.first), bisect_right(firsts, delivered[beyond]))
+        later = range(
+            bisect_right(firsts, run.first_offset), bisect_right(firsts, delivered[beyond])
+        )
         if any(runs[at].began >= run.began for at in later):
             continue  # another member of its group went on from there
         # If the others read before it did, only the clocks of two machines speak against that.
-        if run.pages and is_orderly and run.last < highest and not later:
+        if run.pages and is_orderly and run.last_offset < highest and not later:
             run.end = spot
         else:
-            got = f"stops after offset {run.last}" if run.pages else "gets no record"
-            unclear.append(
-                f"{run.reader} {got} of {anomalies.brief(log.name)}, and another consumer got more"
-            )
+            got = f"stops after offset {run.last_offset}" if run.pages else "gets no record"
+            name = anomalies.shorten(log.name)
+            unclear.append(f"{run.reader} {got} of {name}, and another consumer got more")
     return unclear
 
 
@@ -304,8 +305,8 @@ class ClientLogParser:
         """Begin a new session, which is one run of the Kafka tool, by giving it a new number."""
         self._session = self._logs.sessions = self._logs.sessions + 1
 
-    def take(self, line: int, found: dict[str, Any]) -> None:
-        """Process one event. Raises AttributeError, KeyError, TypeError or HistoryError."""
+    def add_event(self, line: int, found: dict[str, Any]) -> None:
+        """Record one logged event. Raises AttributeError, KeyError, TypeError or HistoryError."""
         name, self._line = found["name"], line
         self._logs.verdict.events += 1
         if name != "startup_complete" and type(found.get("timestamp")) is int:
@@ -313,7 +314,7 @@ class ClientLogParser:
         self._is_consumer |= name in CONSUMER
         if name == SHARED:
             said = "it is the log of a share group, whose consumers are promised no order"
-            raise self._source.error(line, said)
+            raise self._source.error_at(line, said)
         if name in PRODUCER:
             self._record_send(line, found)
         elif name == "record_data":
@@ -330,8 +331,8 @@ class ClientLogParser:
         elif name in {"startup_complete", "shutdown_complete"}:
             self._on_start_or_stop(line, is_end=name == "shutdown_complete")
 
-    def end(self) -> None:
-        """Process the end of the log file. Raises HistoryError."""
+    def finish(self) -> None:
+        """Record how the tool stopped. Raises HistoryError if its log omits records it read."""
         logs, source = self._logs, self._source
         if self._counted and not self._is_verbose:
             raise HistoryError(
@@ -352,7 +353,7 @@ class ClientLogParser:
         self._logs.open_topics |= self._topics or {None}
 
     def _on_rebalance(self, moved: list[Partition], *, is_assigned: bool) -> None:
-        """End the reads of the `moved` partitions; the first assignment begins new ones."""
+        """End the reads of the `moved` partitions; on the first assignment, begin new reads."""
         self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
         if is_assigned:
             self._revoked.clear()
@@ -370,10 +371,10 @@ class ClientLogParser:
         self._is_assigned = self._is_commit_refused = False
 
     def _on_start_or_stop(self, line: int, *, is_end: bool) -> None:
-        """Handle the start or the shutdown of the Kafka tool. A killed tool logs no shutdown."""
+        """End the tool's current session at a startup or (`is_end`) shutdown, and begin another."""
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
-            raise self._source.error(line, said)
+            raise self._source.error_at(line, said)
         if not is_end:
             if self.is_sending:
                 self._note_unlogged()
@@ -412,7 +413,7 @@ class ClientLogParser:
         self._logs.producers.update(() if self._sends else [self._session])
         if type(acknowledged) is int and acknowledged > successes:
             said = f"it counts {acknowledged} acknowledged, and the lines before it show"
-            raise self._source.error(line, f"{said} {successes}: lines are missing")
+            raise self._source.error_at(line, f"{said} {successes}: lines are missing")
         if type(found.get("sent")) is int and found["sent"] > self._sends.total():
             self._note_unlogged()
 
@@ -436,12 +437,12 @@ class ClientLogParser:
         counts = []
         for each in found.get("partitions", ()):
             topic, number = partition = partition_of(each)
-            of = f" of {anomalies.brief(topic)}-{number}"
+            of = f" of {anomalies.shorten(topic)}-{number}"
             counts.append((of, each.get("count"), self._unsummed[partition]))
         for of, due, got in counts or [("", count, self._unsummed.total())]:
             if type(due) is int and due != got and self._hole is None:
                 said = f"it counts {due} records{of}, and the lines before it show {got}"
-                self._hole = self._source.error(line, f"{said}: lines are missing")
+                self._hole = self._source.error_at(line, f"{said}: lines are missing")
         self._unsummed.clear()
 
 

@@ -44,7 +44,7 @@ class Promise:
     """Whether the topics may hold records from before the history."""
 
     @property
-    def is_repeating(self) -> bool:
+    def allows_repeats(self) -> bool:
         """Return whether a reader may be given a record again."""
         return self.delivery == "at-least-once"
 
@@ -131,10 +131,10 @@ meaning.
 """
 
 
-def events(file: Path | HistoryFile) -> Iterator[tuple[int, Event]]:
+def read_events(file: Path | HistoryFile) -> Iterator[tuple[int, Event]]:
     """Yield the events of a file with the numbers of their lines. Raises HistoryError."""
     source = HistoryFile(file, str(file)) if isinstance(file, Path) else file
-    return parse_events(source.values(), source.name)
+    return parse_events(source.json_values(), source.name)
 
 
 def parse_events(
@@ -185,12 +185,12 @@ class Calls:
         self._count = 0
         self._clients: dict[HistoryClient, HistoryClient] = {}
 
-    def client(self, name: str, node: str | None) -> HistoryClient:
-        """Return the shared `HistoryClient` object for a client name and a node."""
+    def intern_client(self, name: str, node: str | None) -> HistoryClient:
+        """Return the one `HistoryClient` for a client name and a node, creating it if new."""
         client = HistoryClient(name, node)
         return self._clients.setdefault(client, client)
 
-    def begin(self, found: dict[str, Any]) -> int:
+    def open_call(self, found: dict[str, Any]) -> int:
         """Register the start of a call, and return a unique id for it."""
         number = parse_count(found["invoke"], "invoke")
         client, process = found.get("client"), found.get("process")
@@ -203,7 +203,7 @@ class Calls:
         same.append((self._count, client, process))
         return self._count
 
-    def end(self, outcome: str, found: dict[str, Any]) -> int:
+    def close_call(self, outcome: str, found: dict[str, Any]) -> int:
         """Find the open call that a line ends, close it, and return its id."""
         number = parse_count(found[outcome], outcome)
         same = self._open.get(number, [])
@@ -286,8 +286,8 @@ def parse_invoke(found: dict[str, Any], calls: Calls) -> Invoked:
     node = found.get("frontend")
     if node is None and isinstance(found.get("node"), str | int):
         node = found["node"]
-    client = calls.client(name, None if node is None else parse_name(node, "frontend"))
-    return make(calls.begin(found), client, *given)
+    client = calls.intern_client(name, None if node is None else parse_name(node, "frontend"))
+    return make(calls.open_call(found), client, *given)
 
 
 def missing_field_message(name: str, found: dict[str, Any]) -> str:
@@ -298,7 +298,7 @@ def missing_field_message(name: str, found: dict[str, Any]) -> str:
 
 def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> CallOutcome:
     """Parse an `ok`, `fail` or `lost` line into its event, and close the call in `calls`."""
-    number = calls.end(outcome, found)
+    number = calls.close_call(outcome, found)
     if outcome != "ok" or len(found) == 1:
         return CallOutcome(outcome, number)
     got = () if found.get("records") is None else parse_records(found["records"], "records")

@@ -23,7 +23,7 @@ from malachi_model.checker.observe.histories.anomalies import (
     Sighting,
     Spot,
     TooMuchWorkError,
-    brief,
+    shorten,
 )
 from malachi_model.checker.support.wording import counted
 
@@ -78,16 +78,16 @@ class ReadRun:
     """The time of this read's first record, on the reader's own clock; 0 if it is unknown."""
 
     @property
-    def first(self) -> float:
+    def first_offset(self) -> float:
         """The offset at which this read started; -1 for the beginning of the partition."""
         return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
-    def last(self) -> int:
+    def last_offset(self) -> int:
         """The highest offset that the reader received in this read, or -1 if there is none."""
-        return max((at for at, _ in self.cells()), default=-1)
+        return max((at for at, _ in self.received()), default=-1)
 
-    def cells(self) -> Iterator[Cell]:
+    def received(self) -> Iterator[Cell]:
         """Yield the offset and value of each record that the reader received in this read."""
         for page in self.pages:
             yield from page.cells
@@ -134,7 +134,7 @@ class PartitionRecord:
     """Whether `sent` is the only send that can have stored the record."""
 
 
-def judge(
+def judge_offsets(
     logs: Iterable[PartitionLog], verdict: HistoryVerdict, everybody: list[Sighting]
 ) -> HistoryVerdict:
     """Judge the sends and reads of each partition, and write the result into the verdict.
@@ -152,19 +152,19 @@ def judge(
     for log in logs:
         partition = PartitionJudge(log, found, effort)
         try:
-            partition.judge(everybody)
+            partition.report_anomalies(everybody)
         except TooMuchWorkError as error:
             verdict.unfinished = str(error)
-        partition.count(verdict)
+        partition.count_records(verdict)
         if partition.earlier:
             earlier.append((log, len(partition.earlier)))
     count_earlier(earlier, verdict)
-    verdict.anomalies = found.in_order()
+    verdict.anomalies = found.sorted_by_line()
     return verdict
 
 
 def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
-    """Count as earlier, or note as unclear, the records that may be from an earlier test.
+    """Count the records that may be from an earlier test as left out, or note them as unclear.
 
     They are left out if their topic is known to be used: one of its partitions has such records
     below an acknowledged one. Otherwise the log of their producer may be missing.
@@ -175,7 +175,7 @@ def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdi
             verdict.earlier += count
         else:
             verdict.unclear.append(
-                f"{brief(log.name)} delivered {counted(count, 'record')} and acknowledged none, "
+                f"{shorten(log.name)} delivered {counted(count, 'record')} and acknowledged none, "
                 "so nothing shows who wrote there: give every producer's log, or use a new topic"
             )
 
@@ -237,7 +237,7 @@ class PartitionJudge:
                 record.due = min(record.due, page.time)
 
     def _match_unplaced(self, cells: list[Cell]) -> None:
-        """Match delivered records, in offset order, to the sends whose offset is unknown."""
+        """Match delivered (offset, value) pairs to sends of that value that logged no offset."""
         begins = {
             value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
             for value, attempts in self._unplaced.items()
@@ -267,8 +267,8 @@ class PartitionJudge:
             needed[value] += 1
         return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
-    def judge(self, everybody: list[Sighting]) -> None:
-        """Report the anomalies. With `everybody` (each reader's last line), unread means lost."""
+    def report_anomalies(self, everybody: list[Sighting]) -> None:
+        """Report the partition's anomalies; if `everybody` is given, unread records are lost."""
         for run in self._log.runs:
             self._judge_run(run)
         self._judge_shared_offsets()
@@ -298,7 +298,7 @@ class PartitionJudge:
                 got.setdefault(record, page.spot)
                 at_offset[offset] = record
         last = steps[-1][0] if steps else -1
-        start = bisect_left(self._ordered, run.first, key=offset_of)
+        start = bisect_left(self._ordered, run.first_offset, key=offset_of)
         stop = bisect_right(self._ordered, last, key=offset_of)
         self._effort.spend(max(stop - start, 0))
         for record in self._ordered[start:stop]:
@@ -346,7 +346,7 @@ class PartitionJudge:
                 self._disputed.add(record)
 
     def _judge_shared_offsets(self) -> None:
-        """Report a loss where two records have one offset, even if no reader passed it."""
+        """Report a loss where two records have the same offset, unless one is reported already."""
         for _, group in groupby(self._ordered, key=offset_of):
             *others, last = group
             if others and not any(self._found.has("lost", each) for each in (*others, last)):
@@ -420,7 +420,7 @@ class PartitionJudge:
             elif not lost:
                 self._report("phantom", record, seen, how + "nobody had sent it at that offset")
 
-    def count(self, verdict: HistoryVerdict) -> None:
+    def count_records(self, verdict: HistoryVerdict) -> None:
         """Add this partition's counts of judged and unjudged records to the verdict."""
         for each in self._records:
             is_acknowledged = each.sent is not None and each.sent.outcome == "ok"

@@ -26,7 +26,7 @@ class Attempt:
     outcome: anomalies.Outcome = "lost"
     ended: int = 0
 
-    def send(self) -> Send:
+    def as_send(self) -> Send:
         """Describe this produce call as a `Send`, for the report of an anomaly."""
         ended = Spot(self.ended) if self.ended else None
         return Send(self.client, Spot(self.begun), self.outcome, ended)
@@ -53,9 +53,9 @@ class HistoryRecord:
     They are in the order of the sends.
     """
 
-    def subject(self) -> AffectedRecord:
+    def for_report(self) -> AffectedRecord:
         """Return this record with its first `SENDS` attempts, for the report of an anomaly."""
-        return AffectedRecord(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
+        return AffectedRecord(*self.name, tuple(each.as_send() for each in self.attempts[:SENDS]))
 
 
 @dataclass(slots=True, eq=False)
@@ -92,7 +92,7 @@ class RecordCopy:
     """Whether a read to the stream's end, made after all produces, received this record copy."""
 
     @property
-    def ended(self) -> float:
+    def all_stored_by(self) -> float:
         """The time by which all copies of the record had been stored; `NEVER` if it is unknown."""
         return self.stored if self.is_single else NEVER
 
@@ -104,7 +104,7 @@ class RecordCopy:
         """
         if self.batch is not None and self.batch is other.batch:
             return self.index < other.index
-        return self.ended < other.record.copies[0].begun
+        return self.all_stored_by < other.record.copies[0].begun
 
 
 class Ledger:
@@ -116,24 +116,24 @@ class Ledger:
         self._queues: dict[tuple[str, str | None], KeyQueue] = {}
         self._attempts: list[Attempt] = []
 
-    def record(self, topic: str, key: str | None, value: str) -> HistoryRecord:
+    def intern_record(self, topic: str, key: str | None, value: str) -> HistoryRecord:
         """Return the record with this topic, key and value, adding it to the ledger if new."""
         name = topic, key, value
         record = self.records.get(name)
         if record is None:
             queue = self._queues.get((topic, key))
-            if queue is None or self._is_spread(name):
+            if queue is None or self._may_go_anywhere(name):
                 queue = self._queues[topic, key] = KeyQueue()
             record = self.records[name] = HistoryRecord(name, queue)
         return record
 
-    def _is_spread(self, name: Name) -> bool:
+    def _may_go_anywhere(self, name: Name) -> bool:
         """Return whether a record has no key and the header lets such records go to any stream."""
         return name[1] is None and self._promise.without_key == "spread"
 
-    def begin(self, line: int, asked: Produce) -> Attempt:
+    def begin_produce(self, line: int, asked: Produce) -> Attempt:
         """Add a produce call and its records; return its `Attempt`, whose outcome is set later."""
-        records = [self.record(asked.topic, key, value) for key, value in asked.records]
+        records = [self.intern_record(asked.topic, key, value) for key, value in asked.records]
         attempt = Attempt(asked.client, line, records)
         for record in records:
             if isinstance(record.attempts, list):
@@ -155,13 +155,13 @@ class Ledger:
                 for number, begun in enumerate(begins)
             )
 
-    def settle(self) -> None:
-        """Once all deliveries are known, compute by when each copy was certainly stored."""
+    def compute_stored_times(self) -> None:
+        """Compute by when each record copy was certainly stored, once all deliveries are known."""
         for record in self.records.values():
             self._mark_acknowledged(record)
             for copy in record.copies:
                 copy.stored = min(copy.due, copy.delivered)
-                if copy.number and self._is_spread(record.name):
+                if copy.number and self._may_go_anywhere(record.name):
                     copy.due = copy.stored = NEVER  # it may be in another stream than the first
                 if copy.stored < NEVER:
                     record.queue.stored.append(copy)
@@ -172,11 +172,11 @@ class Ledger:
                 link_batch(attempt)
 
     def _mark_acknowledged(self, record: HistoryRecord) -> None:
-        """Mark as stored as many copies of a record as its acknowledged sends prove.
+        """Mark as acknowledged and required as many copies of a record as its sends prove.
 
         Each acknowledged send proves one more copy than had been delivered before it began.
         """
-        copies = record.copies[:1] if self._promise.is_repeating else record.copies
+        copies = record.copies[:1] if self._promise.allows_repeats else record.copies
         answers = sorted(
             (each.ended, each.begun) for each in record.attempts if each.outcome == "ok"
         )

@@ -59,8 +59,8 @@ class StreamJudge:
             for stream in streams:
                 for page in reading.walk(stream):
                     self._collect_evidence(page)
-            self._ledger.settle()
-            self._ends.prepare(streams, self._ledger)
+            self._ledger.compute_stored_times()
+            self._ends.compute_due_records(streams, self._ledger)
             for stream in streams:
                 for page in reading.walk(stream):
                     self._judge_page(page)
@@ -74,19 +74,19 @@ class StreamJudge:
             if not self._blamed:  # a reading that goes on shows more clearly what is wrong
                 self._report_missing(self._passed)
             self._report_disagreements()
-        self._ends.count(streams, self._ledger, self._found, verdict)
+        self._ends.count_records(streams, self._ledger, self._found, verdict)
         verdict.earlier = len(self._earlier)
         verdict.notes += self._advice
 
     def _collect_evidence(self, page: ReadPage) -> None:
         """Record what a page shows of its records: by when they were stored, and in which order."""
         reading, known = self._reading, self._ends.known[page.stream]
-        is_ordered = not (self._promise.is_repeating and reading.may_go_back)
+        is_ordered = not (self._promise.allows_repeats and reading.may_go_back)
         for record in page.records:
-            copy = reading.next_copy(record, page)
+            copy = reading.match_copy(record, page)
             if copy is None:
                 continue
-            got = reading.add(copy, page)
+            got = reading.add_delivery(copy, page)
             known[record] = None
             copy.delivered = min(copy.delivered, page.line)
             copy.last_asked = max(copy.last_asked, page.began)
@@ -114,17 +114,17 @@ class StreamJudge:
         self._reading.followed[copy] = (*known, previous)
 
     def _judge_page(self, page: ReadPage) -> None:
-        """Check a page's records, its cursor and, at the stream's end, that none is missing."""
+        """Add a page's records to the reader's state; check them, its cursor and a stream's end."""
         reading = self._reading
         for record in page.records:
-            copy = reading.next_copy(record, page)
+            copy = reading.match_copy(record, page)
             if copy is None:
                 self._judge_surplus(record, page)
             else:
                 self._check_predecessors(copy, page)
-                reading.add(copy, page)
+                reading.add_delivery(copy, page)
                 copy.is_in_final |= page.leads_to_final
-        if self._promise.is_repeating:
+        if self._promise.allows_repeats:
             self._check_repeats(page)
         if page.digest is not None and page.cursor in page.stream.disputes:
             self._compare_cursor(page, page.stream.disputes[page.cursor])
@@ -133,7 +133,7 @@ class StreamJudge:
     def _judge_surplus(self, record: HistoryRecord, page: ReadPage) -> None:
         """Judge a delivery that no send explains: a duplicate, a phantom or an older record."""
         if record.copies and record.copies[0].begun < page.line:
-            if not self._promise.is_repeating:
+            if not self._promise.allows_repeats:
                 first = self._reading.got.get(record.copies[0])
                 self._report_duplicate(record, page, first.page if first else page)
             return
@@ -142,7 +142,7 @@ class StreamJudge:
             if self._promise.topics == "used":
                 self._earlier.add(record)
                 return
-            self._advise("the topics had records before the history began", '"topics": "used"')
+            self._suggest("the topics had records before the history began", '"topics": "used"')
         why = "every attempt was refused for certain" if is_sent else "nobody had sent it"
         self._report_anomaly("phantom", record, page, f"is delivered to {page.reader}, and {why}")
 
@@ -166,7 +166,7 @@ class StreamJudge:
         whom += whom and ", whose cursor this reading continues,"
         how += f": first{whom} on line {first.line}"
         self._report_anomaly("duplicated", record, page, how, first.line)
-        self._advise("a reader may be given again what it had", '"delivery": "at-least-once"')
+        self._suggest("a reader may be given again what it had", '"delivery": "at-least-once"')
 
     def _check_predecessors(self, copy: RecordCopy, page: ReadPage) -> None:
         """Report a record that is out of order, and note missing earlier records of its key."""
@@ -228,14 +228,14 @@ class StreamJudge:
             missing.came = True
         is_excused = missing is None or missing.excuse is not None
         is_later_copy = not copy.is_single
-        if is_excused and self._promise.is_repeating and (reading.may_go_back or is_later_copy):
+        if is_excused and self._promise.allows_repeats and (reading.may_go_back or is_later_copy):
             return
         other = None if missing is None else missing.before
         if other is None:
             other = last.latest if copy.precedes(last.latest) else last.copy
             if not copy.precedes(other):
                 return
-        how = f"is delivered to {page.reader} after {other.record.subject()}"
+        how = f"is delivered to {page.reader} after {other.record.for_report()}"
         lines = [reading.got[other].page.line]
         if missing is not None and missing.witness is not None:
             if self._found.has("reordered", copy.record):
@@ -252,7 +252,7 @@ class StreamJudge:
         self._report_anomaly("reordered", *about, *lines, about=other.record)
 
     def _compare_cursor(self, page: ReadPage, others: dict[int, ReadPage]) -> None:
-        """Note the records that this reader lacks, but `others` got before the same cursor."""
+        """Note the records that this reader lacks, but other readers got before the same cursor."""
         reading = self._reading
         self._effort.spend(len(others))
         for digest, last in others.items():
@@ -277,10 +277,10 @@ class StreamJudge:
     def _report_lost(self, missing: Missing) -> None:
         """Report a stored copy of a record that a reader should have received and did not."""
         copy, page, witness = missing.copy, missing.page, missing.witness
-        how = "is missing" if not copy.number else f"is missing for the {ordinal(copy)} time"
+        how = "is missing" if not copy.number else f"is missing for the {ordinal_word(copy)} time"
         lines = [] if copy.delivered == NEVER else [int(copy.delivered)]
         if missing.before is not None:
-            how += f" where {page.reader} is given {missing.before.record.subject()}"
+            how += f" where {page.reader} is given {missing.before.record.for_report()}"
             how += f" in {stream_name(page)}"
         elif witness is not None:
             how += f" before the cursor that {page.reader} is answered in {stream_name(page)}"
@@ -298,9 +298,9 @@ class StreamJudge:
         """Suggest the settings of the header that could explain a lost record."""
         record, page = missing.copy.record, missing.page
         if page.parent is None and missing.before and self._promise.retention == "reported":
-            self._advise("retention ran and pages do not report it", '"retention": "unreported"')
+            self._suggest("retention ran and pages do not report it", '"retention": "unreported"')
         if record.name[1] is None and len(self._ends.streams_of(record.queue)) > 1:
-            self._advise("records without a key go to any stream", '"without_key": "spread"')
+            self._suggest("records without a key go to any stream", '"without_key": "spread"')
 
     def _report_disagreements(self) -> None:
         """Report a lost record where two readers disagree on the next record of a key.
@@ -311,7 +311,8 @@ class StreamJudge:
             first, second = sorted(fork, key=lambda each: each.page.line)
             if first.copy.record.queue in self._blamed:
                 continue
-            how = f"is missing where {second.page.reader} is given {second.copy.record.subject()}"
+            given = second.copy.record.for_report()
+            how = f"is missing where {second.page.reader} is given {given}"
             how += f" in {stream_name(second.page)}; {first.page.reader} got it in that place"
             how += f", on line {first.page.line}"
             self._report_anomaly("lost", first.copy.record, second.page, how, first.page.line)
@@ -326,22 +327,22 @@ class StreamJudge:
         *lines: int,
         about: HistoryRecord | None = None,
     ) -> None:
-        """Report an anomaly that a page shows, grouped under `about`; mark the key as blamed."""
+        """Report an anomaly of a record that `page` shows, and note that its key has one."""
         self._blamed.add(record.queue)
         related = map(anomalies.Spot, dict.fromkeys(lines))
-        self._found.add(kind, about or record, record.subject(), page.sighting(), how, *related)
+        self._found.add(kind, about or record, record.for_report(), page.sighting(), how, *related)
 
-    def _advise(self, condition: str, setting: str) -> None:
+    def _suggest(self, condition: str, setting: str) -> None:
         """Add a note to the verdict: if `condition` holds, the header should have `setting`."""
         self._advice[f"if {condition}, write {setting}{ADVICE}"] = None
 
 
 def stream_name(page: ReadPage) -> str:
     """Return the name of a page's stream, for use in a message."""
-    return f"stream {anomalies.brief(page.stream.name)}"
+    return f"stream {anomalies.shorten(page.stream.name)}"
 
 
-def ordinal(copy: RecordCopy) -> str:
+def ordinal_word(copy: RecordCopy) -> str:
     """Return which copy of its record this is, as a word: `second` for the copy with index 1."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
 

@@ -76,21 +76,21 @@ class AppendStream:
         """The open streams: the last one takes new appends, and the others wait for answers."""
 
     async def append(self, routed: Fields, records: Sequence[Fields]) -> None:
-        """Send records once to the range that `routed` names. Raises CallError unless acked."""
+        """Send records to the range in `routed` once the window has room. Raises CallError."""
         async with self._lock:
             while True:
                 if not self._opened or self._opened[-1].is_ended:
-                    await self._open(routed)
+                    await self._open_stream(routed)
                 stream = self._opened[-1]
                 if len(stream.under_way) < max(1, stream.window):
                     break
                 await asyncio.wait(stream.under_way.values(), return_when=asyncio.FIRST_COMPLETED)
         await stream.append(records)
 
-    async def _open(self, routed: Fields) -> None:
-        """Open a new producer stream, and forget the idle ones. Raises UnsentError."""
+    async def _open_stream(self, routed: Fields) -> None:
+        """Open a new producer stream, and drop those with no pending append. Raises UnsentError."""
         for each in [each for each in self._opened if not each.under_way]:
-            each.connection.forget(each.on_push)
+            each.connection.unsubscribe(each.on_push)
             self._opened.remove(each)
         stream = ProducerStream(await self._node.connection("writes"))
         fields = {**routed, **WINDOW, "codec": 0, "producer_id": None, "label": None}

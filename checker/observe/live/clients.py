@@ -43,7 +43,7 @@ class TopicClient(ABC):
 
     async def ask(self, node: LiveNode, key: ApiKey, **fields: object) -> Fields:
         """Send a request about the topic without recording it in the history. Raises CallError."""
-        await self.recorder.pace()
+        await self.recorder.throttle()
         return await node.ask(key, topic=self.topic, **fields)
 
     @abstractmethod
@@ -51,11 +51,11 @@ class TopicClient(ABC):
         """Send records once as the client `name`. Raises CallError unless all are acknowledged."""
 
     @abstractmethod
-    def reader(self, name: str) -> TopicReader:
-        """Return a new reader."""
+    def new_reader(self, name: str) -> TopicReader:
+        """Return a new consumer that reads the whole topic from its beginning."""
 
     @abstractmethod
-    def auditors(self) -> list[TopicReader]:
+    def new_final_readers(self) -> list[TopicReader]:
         """Return new readers for the final check of the topic.
 
         Together they ask every node that may serve its records.

@@ -11,7 +11,7 @@ from itertools import count
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.observe.histories.anomalies import brief
+from malachi_model.checker.observe.histories.anomalies import shorten
 from malachi_model.checker.observe.live import frames
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.checker.observe.live.frames import ApiKey, Fields, FrameError
@@ -100,9 +100,9 @@ class Access:
     cert: Path | None = None
     """The file of the client certificate in `tls`."""
 
-    def quoted(self, text: str) -> str:
+    def redact(self, text: str) -> str:
         """Return the output of a server or a command, shortened and with the password masked."""
-        return brief(text.replace(self.password, "***") if self.password else text)
+        return shorten(text.replace(self.password, "***") if self.password else text)
 
 
 class Connection:
@@ -148,7 +148,7 @@ class Connection:
         """Send a request and return its answer. Raises CallError."""
         return await self.wait(self.send(key, fields, on_push))
 
-    def forget(self, on_push: OnPush) -> None:
+    def unsubscribe(self, on_push: OnPush) -> None:
         """Stop passing a stream's pushed frames to the callback `on_push`."""
         self._streams = {own: each for own, each in self._streams.items() if each != on_push}
 
@@ -179,10 +179,10 @@ class Connection:
                 self._longest = FRAME_BYTES
         except FrameError as error:
             if head.startswith(TLS_ALERT):
-                self._node.give_up("wants TLS: add --tls")
+                self._node.end_run("wants TLS: add --tls")
             else:
                 said = f"sends a frame that is not of Malachi's protocol ({error})"
-                self._node.give_up(f"{said}: is this the client port of a node?")
+                self._node.end_run(f"{said}: is this the client port of a node?")
             self.close("the answer was unreadable")
         except (asyncio.IncompleteReadError, OSError) as error:
             self.close(describe_error(error))
@@ -206,15 +206,15 @@ class Connection:
     def _handle_error(
         self, correlation: int, error: RefusedError, answer: asyncio.Future[Fields] | None
     ) -> None:
-        """Pass an error to its request or stream; one without an id closes the connection."""
+        """Pass an error to its request or stream; some errors end the connection or the run."""
         if error.word == "permission_denied":
-            self._node.give_up("answers permission_denied: the user needs `produce` and `consume`")
+            self._node.end_run("answers permission_denied: the user needs `produce` and `consume`")
         if answer is not None:
             answer.set_exception(error)
         elif correlation in self._streams:
             self._streams.pop(correlation)(None)
         elif not correlation:
-            self.close(self._node.access.quoted(str(error)))
+            self.close(self._node.access.redact(str(error)))
 
 
 class LiveNode:
@@ -230,7 +230,7 @@ class LiveNode:
         self._rests_until, self._why = 0.0, ""
 
     @property
-    def login_at(self) -> float:
+    def next_login_at(self) -> float:
         """The earliest time at which another login may be sent to this node."""
         is_full = len(self._logins) == self._logins.maxlen
         return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
@@ -239,14 +239,14 @@ class LiveNode:
     def is_backing_off(self) -> bool:
         """Whether a connection has ended, and a new login is under way or not yet allowed."""
         is_whole = not any(each.ended for each in self._connections.values())
-        return not is_whole and (self._lock.locked() or self.login_at > monotonic())
+        return not is_whole and (self._lock.locked() or self.next_login_at > monotonic())
 
     def back_off(self, seconds: float, why: str) -> None:
         """Make no new connection to this node for `seconds`."""
         self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
 
-    def give_up(self, why: str) -> None:
-        """End the run because of a problem with this node that the user must fix."""
+    def end_run(self, why: str) -> None:
+        """Make the run end with `why`, a problem that the user must fix; the first one is kept."""
         self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
 
     async def connection(self, lane: Lane) -> Connection:
@@ -268,8 +268,8 @@ class LiveNode:
         access = self.access
         if self._nodes.trouble:
             raise UnsentError("the run has ended")
-        if monotonic() < self.login_at:
-            is_limited = self.login_at > self._rests_until
+        if monotonic() < self.next_login_at:
+            is_limited = self.next_login_at > self._rests_until
             raise UnsentError(
                 f"{access.logins} logins a minute are used" if is_limited else self._why
             )
@@ -287,14 +287,14 @@ class LiveNode:
         try:
             await connection.ask(key, user=access.user, password=access.password)
         except CallError as error:
-            connection.close(access.quoted(str(error)))
+            connection.close(access.redact(str(error)))
             if isinstance(error, RefusedError) and error.word in BUSY:
                 self.back_off(BUSY_SECONDS, error.word)
             elif isinstance(error, RefusedError):
-                self.give_up(self._explain_failure(error))
+                self.end_run(self._explain_failure(error))
             raise UnsentError(connection.ended) from error
 
-    async def check(self, advice: str = "check the address, and that the node runs") -> None:
+    async def check_login(self, advice: str = "check the address, and that the node runs") -> None:
         """Check that the node accepts a login. Raises CommandError with advice if it does not."""
         try:
             await self.connection("reads")
@@ -304,7 +304,7 @@ class LiveNode:
 
     def _explain_failure(self, error: BaseException, advice: str = "") -> str:
         """Return why a connection or a login failed, and what to do."""
-        said, is_plain = self.access.quoted(describe_error(error)), self.access.tls is None
+        said, is_plain = self.access.redact(describe_error(error)), self.access.tls is None
         if isinstance(error, RefusedError) or said in BUSY:
             word = frames.error_word(str(error))
             return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
@@ -357,17 +357,17 @@ class Nodes:
         self.trouble = ""
         """Why the run cannot continue, such as a refused password. Once set, no login is tried."""
         self.known: dict[Address, LiveNode] = {}
-        self.in_use = list(dict.fromkeys(map(self.at, addresses)))
+        self.in_use = list(dict.fromkeys(map(self.node_at, addresses)))
         self._turns = count()
 
-    def at(self, address: Address) -> LiveNode:
+    def node_at(self, address: Address) -> LiveNode:
         """Return the node at an address, translated by `--map`; add the node if it is new."""
         target = self.access.mapped.get(address, address)
         if target not in self.known:
             self.known[target] = LiveNode(self, target, address.host)
         return self.known[target]
 
-    def next(self) -> LiveNode:
+    def next_node(self) -> LiveNode:
         """Return the next node in turn, skipping those that are backing off unless all are."""
         ready = [each for each in self.in_use if not each.is_backing_off] or self.in_use
         return ready[next(self._turns) % len(ready)]

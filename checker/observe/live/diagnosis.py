@@ -50,7 +50,7 @@ class Incident(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """The incident's time: `since` for an undelivered or vanished record, else `until`."""
+        """The incident's second: `since` for an undelivered or vanished record, else `until`."""
         return self.since if self.symptom in {UNDELIVERED, GONE} else self.until
 
 
@@ -93,7 +93,7 @@ class Diagnosis:
                     self._note_end(number, under_way.pop(line[outcome]), line)
 
     def _note_end(self, number: int, asked: Fields, answer: Fields) -> None:
-        """Note what the answer to a call shows about the topic and the affected records."""
+        """Note what a call's answer shows: a missing topic, a working node, or records read."""
         if answer.get("error") == NO_TOPIC:
             self._denials.append((number, asked["node"]))
         elif answer.get("records") or ("ok" in answer and asked["op"] == "produce"):
@@ -111,7 +111,7 @@ class Diagnosis:
         if anomaly.kind == "lost":
             symptom = SKIPPED if read else UNDELIVERED
             later = [each for each in anomaly.sightings.values() if each.spot.line > read]
-            if read and anomaly.value not in self._audited and any(map(_is_audit, later)):
+            if read and anomaly.value not in self._audited and any(map(_is_by_final_reader, later)):
                 symptom, since, until = GONE, read, min(each.spot.line for each in later)
         return Incident(anomaly, symptom, self._times[min(since, until)], self._times[until])
 
@@ -152,6 +152,6 @@ class Diagnosis:
         return f"faults at the time: {', '.join(most) or 'none'}"
 
 
-def _is_audit(seen: Sighting) -> bool:
-    """Return whether an anomaly was seen by a reader of the final check."""
+def _is_by_final_reader(seen: Sighting) -> bool:
+    """Return whether an anomaly was seen by a reader that reread the topic at the run's end."""
     return seen.reader.name.startswith(AUDITOR)

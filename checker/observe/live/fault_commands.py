@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.connections import PASSWORD, CallError
-from malachi_model.checker.observe.live.history_recorder import text_of
+from malachi_model.checker.observe.live.history_recorder import safe_text
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.wording import unknown
@@ -79,7 +79,7 @@ class ScheduledFault(NamedTuple):
     lasts: float
 
 
-def schedule(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
+def schedule_faults(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
     """Yield an endless schedule: each round has every fault of the plan once, in random order."""
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
@@ -122,7 +122,7 @@ def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: st
             raise ValueError(where + unknown("setting", name, known))
         if name in TIMES and not (type(value) in {int, float} and 0 < value <= LONGEST):
             raise ValueError(f"{where}`{name}` has to be seconds, above 0 and up to a day")
-        if name == "nodes" and not (value and type(value) is list and all(map(_is_text, value))):
+        if name == "nodes" and not (value and type(value) is list and all(map(_has_text, value))):
             raise ValueError(where + NO_NODES)
 
 
@@ -134,7 +134,7 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
         raise ValueError(NO_NODES)
     is_lasting = name in LASTING or "undo" in table or "lasts" in table
     for each in ("do", "undo") if is_lasting else ("do",):
-        if not _is_text(table.get(each)):
+        if not _has_text(table.get(each)):
             raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
     do, undo = (
         partial(run_command, str(table[each]), timeout) if each in table else None
@@ -145,7 +145,7 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
     return LiveFault(name, do, undo, needs_range, nodes, every, lasts)
 
 
-def _is_text(value: object) -> bool:
+def _has_text(value: object) -> bool:
     """Return whether a value is a string that is not blank and has no null character."""
     return isinstance(value, str) and bool(value.strip()) and "\0" not in value
 
@@ -179,7 +179,7 @@ async def run_command(command: str, seconds: float, variables: Mapping[str, str]
             raise FaultError(f"it did not finish within {seconds:g} s") from None
         if code:
             output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
-            last = text_of(output.read()).strip().splitlines()[-1:]
+            last = safe_text(output.read()).strip().splitlines()[-1:]
             raise FaultError(f"exit code {code}", *last)
 
 
@@ -215,14 +215,14 @@ class Faults:
                 yield f"the fault {name} failed each time ({why}): try its command by hand"
 
     @property
-    def untried(self) -> list[str]:
+    def untried_names(self) -> list[str]:
         """Return the names of the faults that were never attempted."""
         names = dict.fromkeys(each.name for each in self._plan.faults)
         return [each for each in names if not self.done[each] and each not in self._failed]
 
     async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
-        """Inject faults until `stop` is set or an undo fails; the first within `seconds` / 3."""
-        for number, turn in enumerate(schedule(self._plan, seed)):
+        """Inject the plan's faults one after another, until `stop` is set or an undo fails."""
+        for number, turn in enumerate(schedule_faults(self._plan, seed)):
             if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return
             await self._inject(turn, stop)
@@ -241,7 +241,7 @@ class Faults:
                 return
             variables["RANGE"], about["range"] = str(ranges[0]), ranges[0]
         self.now = f"{fault.name} {turn.node}"
-        self._client.recorder.note(**about, phase="begin")
+        self._client.recorder.write_event(**about, phase="begin")
         self._client.recorder.flush()  # if this process is killed, the history names the fault
         error = ""
         try:
@@ -257,7 +257,7 @@ class Faults:
             self.now = ""
             if error or left:
                 about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
-            self._client.recorder.note(**about, phase="end")
+            self._client.recorder.write_event(**about, phase="end")
 
     async def _active_ranges(self) -> list[int]:
         """Return the topic's active ranges, or an empty list if several attempts fail.
@@ -288,7 +288,7 @@ class Faults:
         try:
             await action(variables)
         except FaultError as error:
-            said = (self._client.nodes.access.quoted(each) for each in error.args)
+            said = (self._client.nodes.access.redact(each) for each in error.args)
             self._complain(": ".join([f"{what} failed", *said]))
             return str(error.args[0])
         return ""

@@ -112,11 +112,11 @@ class Integer(NamedTuple):
     only: range | None = None
 
     def write(self, value: int) -> bytes:
-        """Encode a value as bytes."""
+        """Encode an integer as `size` big-endian bytes."""
         return value.to_bytes(self.size)
 
     def read(self, cursor: Cursor) -> int:
-        """Decode the next value from the cursor."""
+        """Decode the next integer. Raises FrameError if `only` is set and does not contain it."""
         (value,) = cursor.unpack(FORMS[self.size])
         if self.only is not None and value not in self.only:
             raise FrameError(f"a field cannot be {value}")
@@ -133,11 +133,11 @@ class Bytes(NamedTuple):
     length: Integer = U32
 
     def write(self, value: bytes) -> bytes:
-        """Encode a value as bytes."""
+        """Encode a byte string as its length, followed by its bytes."""
         return self.length.write(len(value)) + value
 
     def read(self, cursor: Cursor) -> bytes:
-        """Decode the next value from the cursor."""
+        """Decode the next length-prefixed byte string."""
         return cursor.take(self.length.read(cursor))
 
 
@@ -145,11 +145,11 @@ class Text:
     """The layout of a string. Bytes that are not valid UTF-8 are preserved as surrogates."""
 
     def write(self, value: str) -> bytes:
-        """Encode a value as bytes."""
+        """Encode a string as length-prefixed UTF-8."""
         return BYTES.write(value.encode(errors="surrogateescape"))
 
     def read(self, cursor: Cursor) -> str:
-        """Decode the next value from the cursor."""
+        """Decode the next length-prefixed UTF-8 string."""
         return BYTES.read(cursor).decode(errors="surrogateescape")
 
 
@@ -159,11 +159,11 @@ class Maybe(NamedTuple):
     inner: WireLayout
 
     def write(self, value: object) -> bytes:
-        """Encode a value as bytes."""
+        """Encode None as the byte 0, and any other value as the byte 1 and the value."""
         return b"\0" if value is None else b"\1" + self.inner.write(value)
 
     def read(self, cursor: Cursor) -> object:
-        """Decode the next value from the cursor."""
+        """Decode the next optional value: None if its first byte is 0."""
         return self.inner.read(cursor) if FLAG.read(cursor) else None
 
 
@@ -174,11 +174,11 @@ class List(NamedTuple):
     length: Integer = U16
 
     def write(self, value: list[object]) -> bytes:
-        """Encode a value as bytes."""
+        """Encode a list as its length, followed by its items."""
         return self.length.write(len(value)) + b"".join(map(self.item.write, value))
 
     def read(self, cursor: Cursor) -> list[object]:
-        """Decode the next value from the cursor."""
+        """Decode the next list: its length, then that many items."""
         return [self.item.read(cursor) for _ in range(self.length.read(cursor))]
 
 
@@ -189,11 +189,11 @@ class RowLayout:
         self.fields = fields
 
     def write(self, value: Mapping[str, object]) -> bytes:
-        """Encode a value as bytes."""
+        """Encode the fields of `value` one after the other, in the layout's order."""
         return b"".join([each.write(value[name]) for name, each in self.fields.items()])
 
     def read(self, cursor: Cursor) -> Fields:
-        """Decode the next value from the cursor."""
+        """Decode the layout's fields one after the other, and return them by name."""
         return {name: each.read(cursor) for name, each in self.fields.items()}
 
 
@@ -204,11 +204,11 @@ class Kinds:
         self.rows, self._kind = rows, Integer(1, range(len(rows)))
 
     def write(self, value: Fields) -> bytes:
-        """Encode a value as bytes."""
+        """Encode the byte `kind`, followed by the fields of that kind."""
         return U8.write(value["kind"]) + self.rows[value["kind"]].write(value)
 
     def read(self, cursor: Cursor) -> Fields:
-        """Decode the next value from the cursor."""
+        """Decode the byte `kind` and the fields of that kind, and return all by name."""
         kind = self._kind.read(cursor)
         return {"kind": kind, **self.rows[kind].read(cursor)}
 
@@ -219,12 +219,12 @@ class BatchLayout(NamedTuple):
     entry: RowLayout
 
     def write(self, value: list[Fields]) -> bytes:
-        """Encode a value as bytes."""
+        """Encode a list of entries as an uncompressed batch."""
         entries = b"".join(map(self.entry.write, value))
         return b"\0" + U32.write(len(value)) + U32.write(len(entries)) + BYTES.write(entries)
 
     def read(self, cursor: Cursor) -> list[Fields]:
-        """Decode the next value from the cursor."""
+        """Decode a batch's entries. Raises FrameError if it is compressed or has a wrong size."""
         if U8.read(cursor):
             raise FrameError("a batch is compressed")
         count, inflated, size = U32.read(cursor), U32.read(cursor), U32.read(cursor)
@@ -250,7 +250,7 @@ class RecordLayout(RowLayout):
         super().__init__(key=BINARY, value=BYTES, timestamp=U64, headers=List(HEADER, U32))
 
     def read(self, cursor: Cursor) -> Fields:
-        """Decode the next value from the cursor."""
+        """Decode the next record: its key, value, timestamp and headers."""
         key, value = BINARY.read(cursor), BYTES.read(cursor)
         timestamp, count = cursor.unpack(self.TAIL)
         headers = [HEADER.read(cursor) for _ in range(count)] if count else []
@@ -338,24 +338,24 @@ LAYOUTS: Mapping[int, tuple[RowLayout, RowLayout]] = {
 """For each API key, the payload layouts of its request and of its successful response."""
 
 
-def with_length(body: bytes) -> bytes:
+def with_length_prefix(body: bytes) -> bytes:
     """Return a frame body prefixed with its length."""
     return LENGTH.pack(len(body)) + body
 
 
 def request_frame(key: int, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a request."""
-    return with_length(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
+    return with_length_prefix(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
 
 
 def success_frame(layout: WireLayout, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a successful response or, with the layout `PUSH`, of a push."""
-    return with_length(RESPONSE.pack(correlation, 0) + layout.write(fields))
+    return with_length_prefix(RESPONSE.pack(correlation, 0) + layout.write(fields))
 
 
-def error(correlation: int, reason: str) -> bytes:
+def error_frame(correlation: int, reason: str) -> bytes:
     """Return an error response frame for the request with this correlation id."""
-    return with_length(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
+    return with_length_prefix(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
 
 
 def split_frame(head: Struct, body: bytes) -> tuple[int, int, bytes]:

@@ -9,7 +9,7 @@ from malachi_model.checker.observe.histories.native import START
 from malachi_model.checker.observe.live import clients
 from malachi_model.checker.observe.live.connections import LiveNode
 from malachi_model.checker.observe.live.frames import ApiKey, Fields
-from malachi_model.checker.observe.live.history_recorder import history_records, text_of
+from malachi_model.checker.observe.live.history_recorder import history_records, safe_text
 from malachi_model.checker.observe.live.positions import decode_cursor
 
 NOT_STORED = frozenset(
@@ -37,9 +37,9 @@ class G1(clients.TopicClient):
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Send records through the next node in round-robin order."""
-        node = self.nodes.next()
+        node = self.nodes.next_node()
         harmless = NOT_IN_RANGE if len({each["key"] for each in records}) == 1 else NOT_STORED
-        async with self.recorder.call(
+        async with self.recorder.record(
             name, "produce", node, {"records": history_records(records)}, harmless
         ):
             connection = await node.connection("writes")
@@ -48,37 +48,37 @@ class G1(clients.TopicClient):
     async def fetch(
         self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
     ) -> tuple[list[Fields], str | None]:
-        """Fetch a page; return its records and next cursor. `how` goes into the history."""
+        """Fetch a page and record the call, with the fields `how`; return records and cursor."""
         group = how.get("group")
-        origin = text_of(cursor) if cursor is not None else None if group else START
+        origin = safe_text(cursor) if cursor is not None else None if group else START
         asked = {"stream": clients.WHOLE, "from": origin, **how}
-        async with self.recorder.call(name, "consume", node, asked, None) as answer:
+        async with self.recorder.record(name, "consume", node, asked, None) as answer:
             fields = {"cursor": cursor, "group": group, "member": None, "max": most, "wait_ms": 0}
             page = await node.ask(ApiKey.FETCH, topic=self.topic, **fields)
             cursor = page["cursor"] or cursor
             records = history_records(page["records"])
-            answer.update(records=records, cursor=cursor and text_of(cursor))
+            answer.update(records=records, cursor=cursor and safe_text(cursor))
         return answer["records"], cursor
 
-    def reader(self, name: str) -> clients.TopicReader:
+    def new_reader(self, name: str) -> clients.TopicReader:
         """Return a reader that asks the nodes in turn."""
         return CursorReader(self, name, None)
 
-    def auditors(self) -> list[clients.TopicReader]:
+    def new_final_readers(self) -> list[clients.TopicReader]:
         """Return one reader per node, to read the whole topic when the run ends."""
         nodes = enumerate(self.nodes.in_use, 1)
         return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
     async def consume_in_group(self, name: str, most: int) -> None:
         """Read from the group's committed position, and commit the new one, at one node."""
-        node, cursor = self.nodes.next(), None
+        node, cursor = self.nodes.next_node(), None
         for _ in range(clients.PAGES):
             how = {"group": clients.GROUP} if cursor is None else {}
             records, cursor = await self.fetch(name, node, most, cursor, **how)
             if not records or cursor is None:
                 return
-            asked = {"group": clients.GROUP, "stream": clients.WHOLE, "cursor": text_of(cursor)}
-            async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
+            asked = {"group": clients.GROUP, "stream": clients.WHOLE, "cursor": safe_text(cursor)}
+            async with self.recorder.record(name, "commit", node, asked, NOT_COMMITTED):
                 await node.ask(ApiKey.COMMIT, topic=self.topic, group=clients.GROUP, cursor=cursor)
 
     async def active_ranges(self) -> list[int]:
@@ -87,7 +87,7 @@ class G1(clients.TopicClient):
         No request of this protocol generation lists them.
         """
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
-        page = await self.ask(self.nodes.next(), ApiKey.FETCH, **fields)
+        page = await self.ask(self.nodes.next_node(), ApiKey.FETCH, **fields)
         return sorted(decode_cursor(page["cursor"] or "") or ())
 
 
@@ -101,7 +101,8 @@ class CursorReader(clients.TopicReader):
 
     async def read(self, most: int, *, is_final: bool = False) -> bool:
         """Read the next page, add its values to `got`, and return whether it was empty."""
-        node, how = self._node or self._client.nodes.next(), {"final": True} if is_final else {}
+        node = self._node or self._client.nodes.next_node()
+        how = {"final": True} if is_final else {}
         records, self._cursor = await self._client.fetch(self.name, node, most, self._cursor, **how)
         self.got.update(each["value"] for each in records)
         return not records

@@ -48,8 +48,8 @@ class Routes:
     bits: int
     ranges: tuple[Route, ...]
 
-    def of(self, key: bytes) -> Route:
-        """Return the route of the range that owns a key."""
+    def route_for(self, key: bytes) -> Route:
+        """Return the route of the range that owns a key. Raises UnsentError if there is none."""
         position = position_of(key, 1 << self.bits)
         for each in self.ranges:
             if position in each.keys:
@@ -71,13 +71,15 @@ class G3(clients.TopicClient):
 
     # Routes
 
-    async def find_brokers(self, node: LiveNode) -> list[LiveNode]:
+    async def discover_brokers(self, node: LiveNode) -> list[LiveNode]:
         """Ask a node for the brokers, use them as the run's nodes, and return the live ones."""
         brokers, alive = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"], []
         for each in brokers:
             if each["host"] and each["port"]:
                 host = each["host"].encode("ascii", "backslashreplace").decode()
-                self._brokers[each["id"]] = self.nodes.at(connections.Address(host, each["port"]))
+                self._brokers[each["id"]] = self.nodes.node_at(
+                    connections.Address(host, each["port"])
+                )
             elif len(brokers) == 1:
                 self._brokers[each["id"]] = node
             if each["status"] == ALIVE and each["id"] in self._brokers:
@@ -85,13 +87,13 @@ class G3(clients.TopicClient):
         self.nodes.in_use = list(dict.fromkeys(self._brokers.values())) or self.nodes.in_use
         return alive
 
-    async def routes(self) -> Routes:
+    async def get_routes(self) -> Routes:
         """Return the cached routing table, loading it if there is none. Raises CallError."""
         async with self._routing:
             if self._routes is None:
-                await self.recorder.pace()
-                node = self.nodes.next()
-                await self.find_brokers(node)
+                await self.recorder.throttle()
+                node = self.nodes.next_node()
+                await self.discover_brokers(node)
                 found = await node.ask(ApiKey.TOPIC_ROUTES, topic=self.topic)
                 ranges = tuple(
                     Route(
@@ -122,21 +124,22 @@ class G3(clients.TopicClient):
     async def active_ranges(self) -> list[int]:
         """Reload the routes and return the numbers of the active ranges."""
         self._routes = None
-        return sorted(each.number for each in (await self.routes()).ranges)
+        return sorted(each.number for each in (await self.get_routes()).ranges)
 
     # Appends
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Group the records by range, and send one append to each of these ranges."""
-        routes = await self.routes()
+        routes = await self.get_routes()
         batches: dict[Route, list[Fields]] = {}
         for each in records:
-            batches.setdefault(routes.of(each["key"]), []).append(each)
+            batches.setdefault(routes.route_for(each["key"]), []).append(each)
         for route, batch in batches.items():
-            node, asked = route.primary or self.nodes.next(), {"records": history_records(batch)}
+            node = route.primary or self.nodes.next_node()
+            asked = {"records": history_records(batch)}
             stream = self._streams.setdefault((node, route.number), AppendStream(node))
             with self._drop_routes_on_error(routes):
-                async with self.recorder.call(name, "produce", node, asked, NOT_STORED):
+                async with self.recorder.record(name, "produce", node, asked, NOT_STORED):
                     await stream.append(self._route_fields(routes, route), batch)
 
     # Reads
@@ -149,12 +152,12 @@ class G3(clients.TopicClient):
         `asked` holds the fields to record for the call in the history. Its `cursor` is a function
         that converts the position after the page to the history's cursor.
         """
-        node, asked = route.primary or self.nodes.next(), {**asked, "range": route.number}
+        node, asked = route.primary or self.nodes.next_node(), {**asked, "range": route.number}
         cursor_of = asked.pop("cursor")
         start = {"kind": Start.EARLIEST if token is None else Start.TOKEN, "token": token}
         limits = {"max": most, "max_bytes": PAGE_BYTES, "wait_ms": 0, "accept": UNCOMPRESSED}
         with self._drop_routes_on_error(routes):
-            async with self.recorder.call(name, "consume", node, asked, None) as answer:
+            async with self.recorder.record(name, "consume", node, asked, None) as answer:
                 routed = self._route_fields(routes, route)
                 page: Fields = (
                     await node.ask(ApiKey.FETCH_RANGE, **routed, start=start, **limits)
@@ -168,11 +171,11 @@ class G3(clients.TopicClient):
                     answer["skipped"] = page["expired"] if page["exact"] else UNKNOWN
         return page
 
-    def reader(self, name: str) -> TopicReader:
-        """Return a reader of all ranges."""
+    def new_reader(self, name: str) -> TopicReader:
+        """Return a new consumer that reads all ranges in turn, from their beginning."""
         return RangeReader(self, name)
 
-    def auditors(self) -> list[TopicReader]:
+    def new_final_readers(self) -> list[TopicReader]:
         """Return one reader for the final check: only a range's primary serves it."""
         return [RangeReader(self, AUDITOR)]
 
@@ -180,10 +183,10 @@ class G3(clients.TopicClient):
 
     async def consume_in_group(self, name: str, most: int) -> None:
         """Join the group, read and commit a few pages of each assigned range, and leave."""
-        node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
+        node, member = self.nodes.next_node(), {"group": GROUP, "member": "member"}
         assigned = await self.ask(node, ApiKey.JOIN_GROUP, **member)
         try:
-            routes = await self.routes()
+            routes = await self.get_routes()
             for route in routes.ranges:
                 if route.number in assigned["ranges"]:
                     await self._read_and_commit(
@@ -206,7 +209,7 @@ class G3(clients.TopicClient):
                 return
             token, position = page["next"], page["position"]
             asked = {**about, "cursor": position}
-            async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
+            async with self.recorder.record(name, "commit", node, asked, NOT_COMMITTED):
                 member = {"group": GROUP, "member": "member", "generation": generation}
                 positions = [{"range": route.number, "token": token}]
                 await node.ask(
@@ -221,10 +224,11 @@ class G3(clients.TopicClient):
 
         The server reveals it only when a stream is opened.
         """
-        node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
+        node = route.primary or self.nodes.next_node()
+        start = {"kind": Start.COMMIT, "group": GROUP}
         limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
         with self._drop_routes_on_error(routes):
-            async with self.recorder.call(name, "committed", node, about, None) as answer:
+            async with self.recorder.record(name, "committed", node, about, None) as answer:
                 routed = self._route_fields(routes, route)
                 opened = await node.ask(ApiKey.OPEN_CONSUME, **routed, start=start, **limits)
                 _, position = decode_token(opened["token"], self.topic) or (0, None)
@@ -258,7 +262,7 @@ class RangeReader(TopicReader):
         self._places: dict[int, IntervalProgress] = {}
         self._cursor = START
 
-    def _begin_again(self) -> None:
+    def _restart(self) -> None:
         """Start again from the beginning, under a new client name.
 
         This is needed after a merge, which makes all positions invalid.
@@ -279,7 +283,7 @@ class RangeReader(TopicReader):
                 and route.keys.stop <= place.keys.stop
             )
             if (place := next(held, None)) is None and self._places:
-                self._begin_again()
+                self._restart()
                 self._follow_routes(routes)
                 return
             places[route.number] = (place or IntervalProgress(route.keys, None, ""))._replace(
@@ -294,7 +298,7 @@ class RangeReader(TopicReader):
         are empty.
         """
         try:
-            routes = await self._client.routes()
+            routes = await self._client.get_routes()
         except RefusedError as error:
             if error.word != NO_TOPIC:
                 raise
@@ -312,19 +316,19 @@ class RangeReader(TopicReader):
         """Read one page of a range, and return whether the reader is at its end."""
         place = self._places[route.number]
 
-        def cursor_of(position: tuple[int, int]) -> str:
+        def advance_cursor(position: tuple[int, int]) -> str:
             """Note the reader's position in this range, and return its cursor for the history."""
             said = f"{route.number}:{position[0]}.{position[1]}"
             self._places[route.number] = place._replace(said=said)
             self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
             return self._cursor
 
-        asked = {**self._history_fields(is_final=is_final), "cursor": cursor_of}
+        asked = {**self._history_fields(is_final=is_final), "cursor": advance_cursor}
         try:
             page = await self._client.fetch(self.name, routes, route, place.token, most, asked)
         except RefusedError as error:
             if error.word == "invalid_position":
-                self._begin_again()
+                self._restart()
             raise
         self._places[route.number] = self._places[route.number]._replace(token=page["next"])
         self.got.update(each["value"] for each in page["records"])
@@ -333,8 +337,8 @@ class RangeReader(TopicReader):
     async def _read_missing_topic(self, *, is_final: bool) -> bool:
         """Confirm that the topic is missing, record that as an empty page, and return True."""
         client, asked = self._client, self._history_fields(is_final=is_final)
-        node = client.nodes.next()
-        async with client.recorder.call(self.name, "consume", node, asked, None) as answer:
+        node = client.nodes.next_node()
+        async with client.recorder.record(self.name, "consume", node, asked, None) as answer:
             try:
                 await node.ask(ApiKey.TOPIC_ROUTES, topic=client.topic)
             except RefusedError as error:

@@ -29,8 +29,8 @@ class HistoryRecorder:
         self.ended: Counter[Outcome] = Counter()
 
     @property
-    def seconds(self) -> float:
-        """Return how long ago the history began."""
+    def elapsed(self) -> float:
+        """Return the seconds since the history began."""
         return monotonic() - self._began
 
     def begin(self, **header: object) -> None:
@@ -47,16 +47,16 @@ class HistoryRecorder:
         """Write the buffered lines to the file."""
         self._file.flush()
 
-    def note(self, **fields: object) -> None:
+    def write_event(self, **fields: object) -> None:
         """Write an event to the history, with the current time."""
         self._events += 1
-        self._write({**fields, "time": round(self.seconds * 1000, 2)})
+        self._write({**fields, "time": round(self.elapsed * 1000, 2)})
 
     def _write(self, line: Fields) -> None:
         """Write one line of JSON to the history."""
         self._file.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
 
-    async def pace(self) -> None:
+    async def throttle(self) -> None:
         """Wait until the limit on calls per second allows another call."""
         if self._gap:
             now = monotonic()
@@ -64,7 +64,7 @@ class HistoryRecorder:
             await asyncio.sleep(self._next - now)
 
     @asynccontextmanager
-    async def call(
+    async def record(
         self, client: str, op: str, node: LiveNode, asked: Fields, harmless: Collection[str] | None
     ) -> AsyncIterator[Fields]:
         """Wait for the rate limit, and record the `with` block's call in the history.
@@ -73,9 +73,11 @@ class HistoryRecorder:
         sent, or was refused with an error in `harmless` (with any error, if that is None). Any
         other error leaves the outcome unknown.
         """
-        await self.pace()
+        await self.throttle()
         number, answer = next(self._numbers), Fields()
-        self.note(invoke=number, client=client, op=op, topic=self.topic, node=node.name, **asked)
+        self.write_event(
+            invoke=number, client=client, op=op, topic=self.topic, node=node.name, **asked
+        )
         try:
             yield answer
         except CallError as error:
@@ -83,17 +85,17 @@ class HistoryRecorder:
                 harmless is None or error.word in harmless
             )
             outcome: Outcome = "fail" if is_refused or isinstance(error, UnsentError) else "lost"
-            self._end(number, outcome, {"error": text_of(self._quoted(str(error)))})
+            self._end_call(number, outcome, {"error": safe_text(self._quoted(str(error)))})
             raise
-        self._end(number, "ok", answer)
+        self._end_call(number, "ok", answer)
 
-    def _end(self, number: int, outcome: Outcome, answer: Fields) -> None:
+    def _end_call(self, number: int, outcome: Outcome, answer: Fields) -> None:
         """Count the outcome of a call, and write it to the history."""
         self.ended[outcome] += 1
-        self.note(**{str(outcome): number}, **answer)
+        self.write_event(**{str(outcome): number}, **answer)
 
 
-def text_of(said: bytes | str) -> str:
+def safe_text(said: bytes | str) -> str:
     """Convert bytes, or a string with surrogates, to a string that JSON can hold."""
     data = said if isinstance(said, bytes) else said.encode(errors="surrogateescape")
     return data.decode(errors="backslashreplace")
@@ -103,8 +105,8 @@ def history_records(records: Iterable[Fields]) -> list[Fields]:
     """Convert records from the wire format to the format of a history."""
     return [
         {
-            "key": None if each["key"] is None else text_of(each["key"]),
-            "value": text_of(each["value"]),
+            "key": None if each["key"] is None else safe_text(each["key"]),
+            "value": safe_text(each["value"]),
         }
         for each in records
     ]

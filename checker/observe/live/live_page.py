@@ -45,7 +45,7 @@ class Label(NamedTuple):
     began: float
 
 
-def html(result: LiveResult) -> str:
+def html_report(result: LiveResult) -> str:
     """Return the HTML report, with all text from servers and users escaped."""
     symptoms = result.diagnosis.symptoms.values()
     shown = [each for same in symptoms for each in same[:LIVES]]
@@ -112,7 +112,7 @@ def _throughput_chart(timeline: Timeline) -> Chart:
     step = _axis_interval(max(1, *(max(each) for each in series.values())) / 4)
     ticks = [(at / 4, f"{at * step:,g}") for at in range(5)]
     shares = {name: [each / step / 4 for each in values] for name, values in series.items()}
-    return _chart("Throughput: calls a second", shares, ticks)
+    return _build_chart("Throughput: calls a second", shares, ticks)
 
 
 def _latency_chart(timeline: Timeline) -> Chart:
@@ -132,10 +132,10 @@ def _latency_chart(timeline: Timeline) -> Chart:
         name: [None if each is None else (each - low) / (high - low) for each in values]
         for name, values in series.items()
     }
-    return _chart("Latency of the calls that succeeded: milliseconds", shares, ticks)
+    return _build_chart("Latency of the calls that succeeded: milliseconds", shares, ticks)
 
 
-def _chart(
+def _build_chart(
     title: str, shares: Mapping[tuple[str, str], Values], ticks: list[tuple[float, str]]
 ) -> Chart:
     """Return a chart; `shares` maps (label, style) to values as fractions of its height."""

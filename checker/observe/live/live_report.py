@@ -62,11 +62,11 @@ class LiveResult:
 
     @property
     def word(self) -> str:
-        """Return the verdict in a few words."""
-        return history_report.format_counts(self.counts) or RESULTS[self.exit]
+        """Return the verdict in a few words, such as `2 lost` or `no anomaly`."""
+        return history_report.format_counts(self.anomaly_counts) or RESULTS[self.exit]
 
     @property
-    def counts(self) -> Counter[Kind]:
+    def anomaly_counts(self) -> Counter[Kind]:
         """Return how many anomalies of each kind there are."""
         return Counter(each.kind for each in self.verdict.anomalies)
 
@@ -121,7 +121,7 @@ class LiveResult:
         return "" if self.demo else left
 
 
-def lines(result: LiveResult) -> Iterator[str]:
+def report_lines(result: LiveResult) -> Iterator[str]:
     """Yield the lines of the text report. The first ones say why the run does not pass."""
     yield from filter(None, [result.cause, *result.doubts, result.setting])
     for same in result.diagnosis.symptoms.values():
@@ -147,8 +147,8 @@ def wrap_line(line: str) -> list[str]:
     return [each.replace("\0", " ") for each in parts]
 
 
-def content(result: LiveResult) -> dict[str, object]:
-    """Return the report as a JSON object."""
+def json_report(result: LiveResult) -> dict[str, object]:
+    """Return the report on a run of `conform live` as a JSON object."""
     ran = result.ran
     return {
         "result": RESULTS[result.exit],
@@ -166,12 +166,12 @@ def content(result: LiveResult) -> dict[str, object]:
         "page": str(result.page),
         "judged": {
             "schema": "malachi-model/conform-history/1",
-            **history_report.content(result.verdict),
+            **history_report.json_report(result.verdict),
         },
     }
 
 
-def junit(result: LiveResult) -> str:
+def junit_report(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
     reasons = [*result.caveats, *history_report.undecided_reasons(result.verdict)]
     doubts = escape_text("; ".join(reasons))
@@ -192,13 +192,13 @@ def junit(result: LiveResult) -> str:
     return ci_formats.junit_xml({"malachi-model conform live": cases}, *properties)
 
 
-def markdown(result: LiveResult) -> str:
-    """Return a summary for CI."""
-    items = "".join(f"- {escape(each)}\n" for each in lines(result))
+def markdown_report(result: LiveResult) -> str:
+    """Return the text report as a Markdown list under a heading, for a CI job's summary."""
+    items = "".join(f"- {escape(each)}\n" for each in report_lines(result))
     return f"## Live test: {result.word}\n\n{items}"
 
 
-def annotations(result: LiveResult) -> Iterator[str]:
+def github_annotations(result: LiveResult) -> Iterator[str]:
     """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
     if result.cause:
         yield github_annotation(

@@ -99,31 +99,31 @@ async def _log_in_and_create_topic(
 ) -> tuple[Generation, TopicClient]:
     """Log in and create the topic; return the generation and a client. Raises CommandError."""
     for each in nodes.in_use:
-        await each.check()
+        await each.check_login()
     node, doing = nodes.in_use[0], "say which protocol it speaks"
     try:
         generation = await detect_generation(node, recorder.topic)
         client = G3(nodes, recorder) if generation == "G3" else G1(nodes, recorder)
-        for each in await client.find_brokers(node) if isinstance(client, G3) else ():
-            await each.check("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
+        for each in await client.discover_brokers(node) if isinstance(client, G3) else ():
+            await each.check_login("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
         doing = f"create the topic {recorder.topic}"
         await node.ask(ApiKey.CREATE_TOPIC, topic=recorder.topic, bits=BITS)
     except connections.CallError as error:
-        said = f"{node.name} does not {doing} ({nodes.access.quoted(str(error))}): see its log"
+        said = f"{node.name} does not {doing} ({nodes.access.redact(str(error))}): see its log"
         raise CommandError(nodes.trouble or said) from None
     return generation, client
 
 
-async def run(
+async def run_live(
     addresses: Sequence[Address],
     access: Access,
     settings: LiveSettings,
     history: BinaryIO,
     watcher: Watcher,
 ) -> RunFacts:
-    """Test a cluster, and write the history. Raises CommandError if the run cannot begin."""
+    """Run clients and faults against a cluster, and write the history. Raises CommandError."""
     nodes = Nodes(addresses, access)
-    recorder = HistoryRecorder(history, settings.topic, settings.rate, access.quoted)
+    recorder = HistoryRecorder(history, settings.topic, settings.rate, access.redact)
     preparing = asyncio.create_task(_log_in_and_create_topic(nodes, recorder))
     try:
         while not (await asyncio.wait([preparing], timeout=TICK))[0]:
@@ -155,22 +155,22 @@ async def _run_workload(
         faults.run(settings.seed, settings.seconds, stop) if settings.plan else asyncio.sleep(0)
     )
 
-    async def work() -> None:
+    async def run_and_finish() -> None:
         """Run the clients, wait until the last fault is undone, and read the topic to its end."""
         await workload.run(stop)
         await asyncio.shield(faulting)
         await workload.finish()
 
-    working = asyncio.create_task(work())
+    working = asyncio.create_task(run_and_finish())
     try:
         while not (await asyncio.wait([working], timeout=TICK))[0]:
             ran.is_interrupted = watcher.is_interrupted()
             if ran.is_interrupted or client.nodes.trouble or faults.left:
                 break
             is_waiting = settings.awaits_faults and not (faults.is_round_over or faulting.done())
-            if recorder.seconds >= settings.seconds and not is_waiting:
+            if recorder.elapsed >= settings.seconds and not is_waiting:
                 stop.set()
-            stage = f"second {recorder.seconds:.0f} of {settings.seconds:g}"
+            stage = f"second {recorder.elapsed:.0f} of {settings.seconds:g}"
             stage = "reading to the end" if stop.is_set() else stage
             watcher.show(_progress_line(stage, recorder, faults.now))
     finally:
@@ -180,11 +180,11 @@ async def _run_workload(
     for each in (faulting, working):
         if not each.cancelled():
             each.result()
-    ran.seconds, ran.faults = recorder.seconds, dict(faults.done)
+    ran.seconds, ran.faults = recorder.elapsed, dict(faults.done)
     ran.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
     ran.gaps = workload.gaps
-    if faults.untried and not working.cancelled():
-        ran.gaps.append(f"no turn came for {', '.join(faults.untried)}: give more --seconds")
+    if faults.untried_names and not working.cancelled():
+        ran.gaps.append(f"no turn came for {', '.join(faults.untried_names)}: give more --seconds")
 
 
 def _progress_line(stage: str, recorder: HistoryRecorder, fault: str) -> str:

@@ -42,9 +42,9 @@ def decode_cursor(cursor: str) -> dict[int, Position] | None:
         for _ in range(U32.read(term)):
             _expect(term, PAIR + BINARY)
             BYTES.read(term)
-            number = _next_integer(term)
+            number = _read_integer(term)
             _expect(term, PAIR)
-            positions[number] = _next_integer(term), _next_integer(term)
+            positions[number] = _read_integer(term), _read_integer(term)
     except (ValueError, FrameError):
         return None
     return positions
@@ -69,7 +69,7 @@ def _encode_integer(value: int) -> bytes:
     return SMALL + U8.write(value) if value < 1 << 8 else INTEGER + U32.write(value)
 
 
-def _next_integer(term: Cursor) -> int:
+def _read_integer(term: Cursor) -> int:
     """Decode the next integer of an Erlang term. Raises FrameError."""
     tag = term.take(1)
     if tag not in {SMALL, INTEGER}:

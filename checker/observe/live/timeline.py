@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import orjson
 
-from malachi_model.checker.observe.histories.anomalies import Anomaly, brief
+from malachi_model.checker.observe.histories.anomalies import Anomaly, shorten
 from malachi_model.checker.observe.histories.native import OUTCOMES
 from malachi_model.checker.observe.live.frames import Fields
 from malachi_model.checker.support.wording import counted
@@ -63,7 +63,7 @@ class RecordLife:
 
     @property
     def unlisted(self) -> int:
-        """Return how many deliveries of the record the report leaves out."""
+        """Return how many deliveries of the record the HTML report leaves out for brevity."""
         return max(0, self.deliveries - DELIVERIES)
 
 
@@ -125,7 +125,7 @@ class Timeline:
             yield from self._by_value.get(record["value"], ())
 
     def _note_start(self, number: int, asked: Fields) -> None:
-        """Add the start of a call to each tracked record that it concerns."""
+        """Add the send or commit that a call begins to the events of each anomaly it concerns."""
         for life in self._tracked_records_in(asked):
             said = f"{asked['client']} sends it to {asked['node']}"
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
@@ -134,7 +134,7 @@ class Timeline:
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
 
     def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
-        """Add a call's end to the records it concerns, with at most `DELIVERIES` plain reads."""
+        """Add a call's outcome or page to the events of each anomaly that it concerns."""
         seconds = answer["time"] / 1000
         for life in self._tracked_records_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""
@@ -161,7 +161,7 @@ class Timeline:
         self._fault_moments.append(RecordEvent(number, line["time"] / 1000, said, "fault"))
 
     def _add_faults(self, life: RecordLife) -> None:
-        """Add the first few fault events between a record's sending and its anomaly, and sort."""
+        """Add to a record's events the first few faults between its sending and its anomaly."""
         first = min((each.line for each in life.moments), default=0)
         before = sum(each.line < first for each in self._fault_moments)
         since = self._fault_moments[before - before % 2 :]
@@ -178,4 +178,4 @@ def _answer_in_words(answer: Fields, copies: int) -> str:
     page = f"a page of {counted(len(records), 'record')}"
     if copies:
         return f"gets it{'' if copies == 1 else f' {copies} times'} in {page}"
-    return f"gets {page} without it, which ends with {brief(records[-1]['value'])!r}"
+    return f"gets {page} without it, which ends with {shorten(records[-1]['value'])!r}"

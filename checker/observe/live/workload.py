@@ -14,7 +14,7 @@ from time import time
 from malachi_model.checker.observe.live.clients import MARKER, NO_TOPIC, TopicClient, TopicReader
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.checker.observe.live.connections import CallError
-from malachi_model.checker.observe.live.history_recorder import text_of
+from malachi_model.checker.observe.live.history_recorder import safe_text
 
 KEYS = tuple(f"key {number}" for number in range(8))
 PRODUCERS, CONSUMERS = 6, 2
@@ -33,7 +33,7 @@ class Workload:
         self._sent = 0
         self._doubtful: set[str] = set()
         """The values that were sent but not acknowledged, and may still be stored at any time."""
-        self._consumers = [client.reader(f"consumer {at}") for at in range(1, CONSUMERS + 1)]
+        self._consumers = [client.new_reader(f"consumer {at}") for at in range(1, CONSUMERS + 1)]
         self.gaps: list[str] = []
         """The reasons why the run could not confirm that readers reached the end of the topic."""
 
@@ -74,7 +74,7 @@ class Workload:
         await self._send(name, "record", keys)
 
     async def _send(self, name: str, noun: str, keys: list[str]) -> list[str]:
-        """Send a new value, starting with `noun`, for each key; on failure mark them doubtful."""
+        """Send a new value for each key, and return the values; remember them if the call fails."""
         values = [f"{noun} {next(self._numbers)}{self._text}" for _ in keys]
         records = [
             {
@@ -106,7 +106,7 @@ class Workload:
         deadline, errors = monotonic() + self._patience, set[str]()
         marked = await asyncio.gather(*(self._write_marker(key, deadline, errors) for key in KEYS))
         markers = {each for each in marked if each is not None}
-        readers = [*self._consumers, *self._client.auditors()]
+        readers = [*self._consumers, *self._client.new_final_readers()]
         ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
         if others := errors - {NO_TOPIC}:
             said = self._masked_error(min(others))
@@ -128,7 +128,7 @@ class Workload:
         The reconnects after faults may have used up a node's limit of logins per minute.
         """
         nodes = [each for each in self._client.nodes.in_use if each.is_backing_off]
-        await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
+        await asyncio.sleep(max([0, *(each.next_login_at - monotonic() for each in nodes)]))
 
     async def _write_marker(self, key: str, deadline: float, errors: set[str]) -> str | None:
         """Write a key's end marker, retrying until it is acknowledged, and return its value.
@@ -163,7 +163,7 @@ class Workload:
     async def _read_to_end(
         self, reader: TopicReader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Await the `late` values, then make final reads to an empty page, or note a gap."""
+        """Read until a page marked as final is empty; if that fails, add the reason to `gaps`."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience
@@ -179,7 +179,7 @@ class Workload:
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_next(self, reader: TopicReader, *, is_final: bool = False) -> bool:
-        """Read once; return whether all pages were empty. Keep any error in `reader.error`."""
+        """Read once, and return whether the reader is at the end; keep any error on the reader."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)
@@ -189,4 +189,4 @@ class Workload:
 
     def _masked_error(self, error: str) -> str:
         """Return an error's text, shortened and with the password masked."""
-        return text_of(self._client.nodes.access.quoted(error))
+        return safe_text(self._client.nodes.access.redact(error))

@@ -16,12 +16,17 @@ from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.native import parse_cursor
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import LogEvent, position_of, range_of, record_of
+from malachi_model.checker.observe.logs.log_format import (
+    LogEvent,
+    parse_record,
+    position_of,
+    range_of,
+)
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
 from malachi_model.checker.observe.logs.stamped import stamp_before
-from malachi_model.checker.observe.logs.stamps import EMPTY, read_stamp
+from malachi_model.checker.observe.logs.stamps import EMPTY, parse_stamp
 from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
 from malachi_model.spec.words import rank_of
 
@@ -95,23 +100,23 @@ class Tracer:
             yield event
 
     def _traced_records(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
-        """Yield (index, trail) for each of these records that has a traced anomaly."""
+        """Yield (index, `Trail`) for each record whose value is that of a client's anomaly."""
         for at, each in enumerate(records):
             if isinstance(each, dict) and isinstance(each.get("value"), str):
                 yield from ((at, trail) for trail in self._by_value.get(each["value"], ()))
 
     def _note_writes(self, event: LogEvent) -> None:
-        """Note where an event stores, or plans to store, a traced record."""
+        """Note where an event stores, or plans to store, the record of a client's anomaly."""
         for segment, last, records, is_certain in batches_in(event):
             for at, trail in self._traced_records(records):
-                one = log_format.segment_of(segment, "segment")
-                record = record_of(records[at], "records")
+                one = log_format.parse_segment_id(segment, "segment")
+                record = parse_record(records[at], "records")
                 found = last - len(records) + 1 + at, is_certain, position_of(record.key, 1 << 32)
                 facts = self._judge.segments.facts_of(one, event.until)
                 append_limited(trail.positions, RecordPosition(event.place, one, *found, facts))
 
     def _note_page(self, event: LogEvent) -> None:
-        """Note each traced record that a page delivers or passes over."""
+        """Note if a read's page delivers or passes over the record of a client's anomaly."""
         match event.fields:
             case {
                 "reply": {"ok": [list(records), [int(), int()] as to, *skips]},
@@ -148,7 +153,7 @@ class Tracer:
         if "after" not in line or "before" not in line:
             return
         before = stamp_before(event)
-        for name, topic in read_stamp(line["after"], "after").topics.items():
+        for name, topic in parse_stamp(line["after"], "after").topics.items():
             held = before.topics[name].committed if name in before.topics else EMPTY
             for group, positions in topic.committed.items():
                 for one, at in positions.items():
@@ -159,7 +164,7 @@ class Tracer:
                             is_back = bool(old and rank_of(at) < rank_of(old))
                             note_position_cause(trail, event, is_back=is_back)
 
-    def with_causes(self) -> Iterator[TracedAnomaly]:
+    def traced_anomalies(self) -> Iterator[TracedAnomaly]:
         """Yield the first `FOLLOWED` anomalies with their causes, once the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)

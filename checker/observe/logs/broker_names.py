@@ -38,11 +38,11 @@ class BrokerNames:
         """The store names that events gave as plain strings."""
         self._is_met = False
 
-    def rename(self, line: Line) -> bool:
-        """Turn an event's broker names into strings; return whether any outside `node` changed."""
+    def rewrite_event(self, line: Line) -> bool:
+        """Make an event's broker names strings, in place; return whether any but `node` changed."""
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
-            line["node"] = self._name_of(node)
+            line["node"] = self._assign_name(node)
             self._is_met = False  # a frontend's name has no bearing on placement
         elif kind in STORE_KINDS and node not in self._stores and len(self._stores) < KEPT:
             self._stores.add(node)
@@ -67,7 +67,7 @@ class BrokerNames:
                     if type(row) is list and row:
                         self._rename_in_list(row[-1])
                 if roll := as_list(one.get("roll")):
-                    roll[2:3] = map(self._name_of, roll[2:3])
+                    roll[2:3] = map(self._assign_name, roll[2:3])
 
     def _rename_in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
         """Replace the broker names inside arguments, a reply or a command, in place."""
@@ -86,7 +86,7 @@ class BrokerNames:
             if type(each) is not list and type(each) is not dict:
                 continue
             if key == "primary":
-                term[key] = self._name_of(each)
+                term[key] = self._assign_name(each)
             elif key in {"replica_set", "brokers"}:
                 self._rename_in_list(each)
             elif key in {"attributes", "broker_attributes"}:
@@ -99,7 +99,7 @@ class BrokerNames:
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
         for each in filter(None, pairs):
-            each[0] = self._name_of(each[0])
+            each[0] = self._assign_name(each[0])
         is_map = all(len(each) == len(("name", "value")) and type(each[0]) is str for each in pairs)
         return dict(pairs) if is_map else pairs
 
@@ -107,11 +107,11 @@ class BrokerNames:
         """Replace the broker names in a list, in place."""
         for each in as_list(names):
             if type(each) is not str:
-                names[:] = map(self._name_of, names)
+                names[:] = map(self._assign_name, names)
                 return
 
-    def _name_of(self, term: object) -> object:
-        """Return the string for a name such as `{name, node}`, assigning one on first sight."""
+    def _assign_name(self, term: object) -> object:
+        """Return the string for a name such as `{name, node}`; a string is returned unchanged."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
@@ -138,15 +138,15 @@ def as_list(term: object) -> list[Any]:
 
 def node_of(name: object) -> str | None:
     """Return the Erlang node in a broker name: the last string with an @, else a final string."""
-    parts = list(leaves(name))
+    parts = list(json_scalars(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None
 
 
-def leaves(term: object) -> Iterator[object]:
+def json_scalars(term: object) -> Iterator[object]:
     """Yield the strings, numbers and other scalars inside a JSON value, in order."""
     if isinstance(term, list | dict):
         for each in term.values() if isinstance(term, dict) else term:
-            yield from leaves(each)
+            yield from json_scalars(each)
     else:
         yield term

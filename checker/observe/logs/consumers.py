@@ -58,7 +58,7 @@ class Consumers:
         self._read: OrderedDict[tuple[RangeId, int], tuple[int, EventPlace]] = OrderedDict()
 
     def _progress_of(self, range_id: RangeId) -> RangeProgress:
-        """Return a range's entry, adding it if new; if there are too many, check and drop one."""
+        """Return a range's progress, adding it if new; past `RANGES`, check and drop the oldest."""
         if range_id not in self._sources:
             self._sources[range_id] = RangeProgress()
             if len(self._sources) > RANGES:
@@ -77,7 +77,7 @@ class Consumers:
                 f"{key_text(range_id)} goes back to offset {new.offset}, though"
                 f" {top.offset} is acknowledged at {top.place}"
             )
-            self._warn(new.place, range_id, text)
+            self._add_loss_hint(new.place, range_id, text)
 
     def note_delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
         """Note the records that a store returned, and warn if an offset's record changed."""
@@ -93,7 +93,7 @@ class Consumers:
                     f"offset {at[1]} of {key_text(range_id)} holds another record"
                     f" than at {known[1]}"
                 )
-                self._warn(new.place, range_id, text)
+                self._add_loss_hint(new.place, range_id, text)
         while len(self._read) > RECORDS:
             self._read.popitem(last=False)
 
@@ -111,7 +111,7 @@ class Consumers:
                             f"{key_text(range_id)} has other keys or ancestors"
                             f" than at {source.block[1]}"
                         )
-                        self._warn(event.place, range_id, text)
+                        self._add_loss_hint(event.place, range_id, text)
                     source.block = block, event.place
 
     def note_page(self, event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...]) -> None:
@@ -128,8 +128,8 @@ class Consumers:
             left = (first_unread(offset, each, seen, skips), event.place)
             source.left, offset = min(source.left or left, left), 0
 
-    def end(self, topic: str | None = None) -> None:
-        """Run the final check on all ranges, or those of a deleted `topic`, and forget them."""
+    def check_and_forget(self, topic: str | None = None) -> None:
+        """Warn of skipped records in all ranges, or in a deleted `topic`, and forget the ranges."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
             self._check_range(each, self._sources.pop(each))
         for at in [one for one in self._read if one[0].topic == topic]:
@@ -143,7 +143,7 @@ class Consumers:
         for top, verb in ((source.top, "acknowledged"), (source.read, "read")):
             if top and source.left and source.left[0] <= top.offset:
                 offset, place = source.left
-                self._warn(
+                self._add_loss_hint(
                     place,
                     range_id,
                     f"a consumer leaves {key_text(range_id)} at offset {offset} without a"
@@ -151,7 +151,7 @@ class Consumers:
                 )
                 return
 
-    def _warn(self, place: EventPlace, range_id: RangeId, text: str) -> None:
+    def _add_loss_hint(self, place: EventPlace, range_id: RangeId, text: str) -> None:
         """Add a hint to the report that consumers may have missed records of a range."""
         self._report.add_hint("passed", LossHint(place, range_id, text))
 

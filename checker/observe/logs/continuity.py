@@ -103,7 +103,7 @@ def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
 
 
 def calls_between(last: Counts, now: Counts, may: UnloggedCalls) -> Counts:
-    """Subtract two events' counts of unlogged calls, by kind; infinite where it is unknown."""
+    """Return by kind how many unlogged calls lie between two events' counts; `inf` if unknown."""
     made = {}
     for kind in may.kinds:
         if number := now.get(kind, inf) - last.get(kind, -inf):
@@ -117,7 +117,7 @@ def unexplained_field(
     """Return the first part of a range's state whose change no unlogged call explains, or None."""
     if last[:HELD] != now[:HELD]:
         for part, old, new in zip(FIELDS, last, now, strict=False):
-            if old != new and not can_change(part, last, now, may):
+            if old != new and not can_change_field(part, last, now, may):
                 return part
     if not has_view or last[HELD:] == now[HELD:] or may.kinds & {"refresh", "heal"}:
         return None
@@ -127,7 +127,7 @@ def unexplained_field(
     return None if "produce" in may.kinds or can_change_segments(last, now, may) else "segments"
 
 
-def can_change(part: str, last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
+def can_change_field(part: str, last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
     """Return whether unlogged calls can explain the change to one part of a range's state."""
     old, new = getattr(last, part), getattr(now, part)
     match part:
@@ -210,7 +210,7 @@ def can_change_segments(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -
     return top == was or ("admin" in may.kinds and top < was)
 
 
-def segments_held(one: RangeStamp) -> list[vocabulary.SegmentId]:
+def segments_in_use(one: RangeStamp) -> list[vocabulary.SegmentId]:
     """Return the ids of a range's head segment and of those whose fence is pending or awaited."""
     owed = [each.segment_id for each in (one.roll, one.fence) if each]
     return [one.head.id, *owed] if one.head else owed
@@ -273,7 +273,7 @@ def replay_unlogged(
     can, or if the states do not show enough to replay them. `made` counts the unlogged calls of
     each kind.
     """
-    held = segments_held(last)
+    held = segments_in_use(last)
     if not held or last == now or "produce" in made:
         return None
     others = unlogged_calls(ALL.difference(made) | {"refresh"})
@@ -334,8 +334,8 @@ class LastStamps:
         It is kept so that one seal call cannot explain changes in two ranges.
         """
 
-    def compare(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Compare a call's state `before` with earlier ones; update the unlogged call counts.
+    def compare_stamp(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
+        """Compare the state `before` a call with the last logged one; store its call counts.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
@@ -410,7 +410,7 @@ class LastStamps:
         while len(self._ranges) > RANGES:
             self._ranges.popitem(last=False)
 
-    def places(self, stamp: Stamp) -> tuple[EventPlace, ...]:
+    def latest_changes(self, stamp: Stamp) -> tuple[EventPlace, ...]:
         """Return the two latest events that changed a range of this logged state."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])

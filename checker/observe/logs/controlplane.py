@@ -15,10 +15,10 @@ from malachi_model.checker.model.calls.terms import Term, count, field
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.model.cases.broken_clauses import COMMANDS
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import LogEvent, command_of, command_reply_of
+from malachi_model.checker.observe.logs.log_format import LogEvent, command_reply_of, parse_command
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, read_stamp, view_of
+from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, parse_stamp, view_of
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -79,13 +79,13 @@ class CommandLog:
         self._repairs: frozenset[str] = frozenset()
         self._has_all_entries = True
 
-    def restore(self, event: LogEvent) -> Mapping[SegmentId, Segment]:
+    def load_snapshot(self, event: LogEvent) -> Mapping[SegmentId, Segment]:
         """Continue the replay from a snapshot of the control plane, and return its segments.
 
         If the replay has already reached the snapshot's index, compare the two instead.
         """
         index = count(field(event.fields, "index", ""), "index")
-        stamp = read_stamp(field(event.fields, "state", ""), "state")
+        stamp = parse_stamp(field(event.fields, "state", ""), "state")
         shown = vnodes.merged(view_of(stamp))
         if index < self.index or (index == self.index and self._is_whole and self.versions):
             self._compare_snapshot(event, index, shown)
@@ -112,7 +112,7 @@ class CommandLog:
                 violation = LogViolation(
                     event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
                 )
-                self._report.reject(violation)
+                self._report.add_impossible(violation)
                 return
 
     def judge_entry(self, event: LogEvent) -> tuple[Command, CommandReply] | None:
@@ -134,13 +134,13 @@ class CommandLog:
             self.index = index
             self._report.tally["commands", "a topic moved between vnodes: add a snapshot"] += 1
             return None
-        command, reply = command_of(entry[0], "command"), command_reply_of(entry[1], "reply")
+        command, reply = parse_command(entry[0], "command"), command_reply_of(entry[1], "reply")
         self.index, self._repairs = index, event.header.repairs & OF_PLANE
         if self._can_predict_reply(command, reply):
             self._check_reply(event, command, reply)
         else:
             self._report.tally["commands", MIDDLE] += 1
-            self._apply_trusting(command, reply)
+            self._apply_unchecked(command, reply)
         self._keep_version(event.place, entry)
         return command, reply
 
@@ -154,7 +154,7 @@ class CommandLog:
         if known.entry != entry:
             text = str(Mismatch(f"entry {index}", known.entry, entry))
             violation = LogViolation(event.place, "commands", "RNG-43", text, (known.place,))
-            self._report.reject(violation)
+            self._report.add_impossible(violation)
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
         """Apply a command; if its logged reply is wrong, report that and forget the state."""
@@ -175,7 +175,7 @@ class CommandLog:
         clause = COMMANDS.get(command.tag)
         related = tuple(earlier[-2:])
         violation = LogViolation(event.place, "commands", clause or "RNG-4", text, related, about)
-        self._report.reject(violation)
+        self._report.add_impossible(violation)
         self._forget_state()
 
     def _apply(self, command: Command) -> CommandReply:
@@ -206,7 +206,7 @@ class CommandLog:
     def _apply_repaired(
         self, metadata: Metadata, command: Command
     ) -> tuple[Metadata, CommandReply]:
-        """Apply a command to one vnode's metadata, with the repairs of the control plane."""
+        """Apply a command, with the header's repairs; return the new metadata and the reply."""
 
         def view_with(one: Metadata) -> View:
             """Return a view whose only vnode has this metadata."""
@@ -247,8 +247,8 @@ class CommandLog:
             controlplane.active_segment(known, command.range_id)
         )
 
-    def _apply_trusting(self, command: Command, reply: CommandReply) -> None:
-        """Apply a command whose logged reply cannot be checked, and trust that reply."""
+    def _apply_unchecked(self, command: Command, reply: CommandReply) -> None:
+        """Update the known state for a command whose reply cannot be checked and is trusted."""
         match command:
             case _ if isinstance(reply, Refusal | replies.Unexpected):
                 pass
@@ -305,7 +305,7 @@ def changed_same_target(entry: Any, command: Command) -> bool:  # noqa: ANN401 #
     """Return whether a log entry changed the segment, range or topic that a command targets."""
     if entry is None or isinstance(command_reply_of(entry[1], "reply"), Refusal):
         return False
-    other = command_of(entry[0], "command")
+    other = parse_command(entry[0], "command")
     segment_id = getattr(other, "segment_id", None)
     if isinstance(command, OF_SEGMENT):
         return segment_id == command.segment_id

@@ -62,7 +62,7 @@ class Duties:
     refreshes: dict[VnodeId | None, VnodeRead] = field(default_factory=dict)
     ranges: OrderedDict[RangeId, RangeDuty] = field(default_factory=OrderedDict)
 
-    def of(self, range_id: RangeId) -> RangeDuty:
+    def duty_for(self, range_id: RangeId) -> RangeDuty:
         """Return the offsets and the refresh of a range that the frontend must know about."""
         return self.ranges.get(range_id) or RangeDuty()
 
@@ -80,21 +80,21 @@ class Duties:
 
     def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
         """Note an offset that the frontend has acknowledged, if it is the range's highest."""
-        duty = self.of(range_id)
+        duty = self.duty_for(range_id)
         if duty.own is None or duty.own.offset < new.offset:
-            self._keep(range_id, duty._replace(own=new))
+            self._store_duty(range_id, duty._replace(own=new))
 
     def note_recovery(self, event: LogEvent, range_id: RangeId, end: int | None) -> None:
         """[RFR-23] Note that the frontend recovered a range's `end`; None means no answer."""
-        duty = self.of(range_id)
+        duty = self.duty_for(range_id)
         if end is None and (duty.own or duty.end is not None):
             return  # the frontend may go on with the end that it knows
         refresh = self.refreshes.get(vnodes.route(event.header.ring, range_id.topic))
         end = end if duty.end is None or end is None else max(end, duty.end)
-        self._keep(range_id, RangeDuty(duty.own, refresh, end))
+        self._store_duty(range_id, RangeDuty(duty.own, refresh, end))
 
-    def _keep(self, range_id: RangeId, duty: RangeDuty) -> None:
-        """Store a range's duty, and drop the least recently updated if there are too many."""
+    def _store_duty(self, range_id: RangeId, duty: RangeDuty) -> None:
+        """Store what the frontend must know of a range; beyond `RANGES`, drop the oldest entry."""
         self.ranges[range_id] = duty
         self.ranges.move_to_end(range_id)
         if len(self.ranges) > RANGES:
@@ -111,7 +111,7 @@ class SegmentAcks(NamedTuple):
     """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
 
     def add(self, new: Top) -> None:
-        """Add an acknowledgement and drop those it supersedes, unless one supersedes it."""
+        """Add an acknowledgement, unless an earlier one reaches as far; drop any it supersedes."""
         steps = self.steps
         begin = end = bisect_left(steps, new.offset, key=OFFSET)
         if end < len(steps) and steps[end].place.time <= new.place.time:
@@ -120,11 +120,11 @@ class SegmentAcks(NamedTuple):
             begin -= 1
         steps[begin:end] = [new]
 
-    def earliest(self, omission: Omission) -> Top | None:
+    def earliest_omitted(self, omission: Omission) -> Top | None:
         """Return the earliest known acknowledgement of an offset that a page omits."""
         at = bisect_left(self.steps, omission.start, key=OFFSET)
         lowest = [Top(*self.facts.lowest, self.facts)] if self.facts.lowest else []
-        known = (each for each in lowest + self.steps[at : at + 1] if omission.has(each.offset))
+        known = (each for each in lowest + self.steps[at : at + 1] if omission.covers(each.offset))
         return min(known, key=attrgetter("place"), default=None)
 
 
@@ -152,9 +152,9 @@ class DeliveryChecker:
         if len(self._recent) > RECORDS:
             steps, offset = self._recent.popleft()
             del steps[: min(bisect_left(steps, offset + 1, key=OFFSET), len(steps) - 1)]
-        self._advance()
+        self._count_and_check()
 
-    def forget(self, segment_id: SegmentId) -> None:
+    def forget_segment(self, segment_id: SegmentId) -> None:
         """Drop a segment that the judge no longer tracks."""
         if gone := self._segments.pop(segment_id, None):
             listed = self._ranges[segment_id.range_id]
@@ -166,15 +166,15 @@ class DeliveryChecker:
     def note_omission(self, omission: Omission, duty: RangeDuty) -> None:
         """Queue the offsets that a page omits for a later check against the acknowledgements."""
         self._waiting.append((self._count, omission, duty))
-        self._advance()
+        self._count_and_check()
 
-    def end(self) -> None:
-        """Check the omissions that are still waiting."""
+    def check_remaining(self) -> None:
+        """Check each queued interval of offsets that a page omits against the acknowledgements."""
         while self._waiting:
             self._check_omission(*self._waiting.popleft()[1:])
 
-    def _advance(self) -> None:
-        """Count one event, and check the oldest omission if it has waited long enough."""
+    def _count_and_check(self) -> None:
+        """Count one event; check the oldest queued omission if `WINDOW` events have followed it."""
         self._count += 1
         if self._waiting and self._waiting[0][0] < self._count - WINDOW:
             self._check_omission(*self._waiting.popleft()[1:])
@@ -183,7 +183,7 @@ class DeliveryChecker:
         """Find acknowledged records among a page's omitted offsets; note them in their segments."""
         margin, listed = self._report.margin, self._ranges.get(omission.range_id, [])
         own = duty.own
-        if own and omission.has(own.offset) and own.place.time <= omission.page.time:
+        if own and omission.covers(own.offset) and own.place.time <= omission.page.time:
             note_omitted(own, omission, is_due=True)
         begin = max(0, bisect_left(listed, omission.start, key=FIRST) - 1)
         for known in map(listed.__getitem__, range(begin, len(listed))):
@@ -191,7 +191,7 @@ class DeliveryChecker:
             if facts.lowest and facts.lowest[0] >= omission.stop:
                 return
             if omission.may_follow(facts.deleted, margin) or not (
-                record := known.earliest(omission)
+                record := known.earliest_omitted(omission)
             ):
                 continue
             is_due = is_record_due(record, omission, duty, margin)
@@ -235,7 +235,7 @@ def is_record_due(record: Top, omission: Omission, duty: RangeDuty, margin: floa
     return None if is_open else False
 
 
-def shows_reads(event: LogEvent) -> bool:
+def logs_reads(event: LogEvent) -> bool:
     """Return whether a page's event lists its reads in `effects`, or the page has no records."""
     match event.fields.get("reply"):
         case {"ok": [] | [[], *_]}:

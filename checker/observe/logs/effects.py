@@ -11,9 +11,9 @@ from malachi_model.checker.model.calls.environment import CommandAnswer, Command
 from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong_value
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import Line, LogEvent, records_of
+from malachi_model.checker.observe.logs.log_format import Line, LogEvent, parse_records
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall
-from malachi_model.checker.observe.logs.stamps import UNKNOWN_OPTIONS, Stamp, read_stamp, view_of
+from malachi_model.checker.observe.logs.stamps import UNKNOWN_OPTIONS, Stamp, parse_stamp, view_of
 from malachi_model.reference.frontend import Options
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import RegisterSegment
@@ -23,10 +23,10 @@ from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, PolicyName, 
 
 POLICY = codec_for(vocabulary.TopicPolicy | None)
 policy_of = log_format.with_cache(POLICY.decode)
-TO_STORE: dict[str, Any] = {"primary": text, "segment": log_format.segment_of}
+TO_STORE: dict[str, Any] = {"primary": text, "segment": log_format.parse_segment_id}
 REQUESTS = {
     "replicate": TO_STORE
-    | {"replica_set": log_format.brokers_of, "base_offset": whole, "records": records_of},
+    | {"replica_set": log_format.brokers_of, "base_offset": whole, "records": parse_records},
     "read": TO_STORE | {"offset": whole, "max": whole},
 }
 NEVER_FULL = ByteSize(1 << 128)
@@ -54,10 +54,10 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
     """Parse one request that a logged call made, such as a command, with its answer."""
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
-        effect = CommandEffect(log_format.command_of(request, "effects.request"))
+        effect = CommandEffect(log_format.parse_command(request, "effects.request"))
         got = parse_answer(reply, "effects.reply")
         if term.get("view") is not None:
-            view = view_of(read_stamp(term["view"], "effects.view"))
+            view = view_of(parse_stamp(term["view"], "effects.view"))
             return effect, CommandAnswer(got.reply, environment.Installed(view))
         return effect, got
     if not isinstance(kind, str) or kind not in REQUESTS:
@@ -73,7 +73,7 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
                     reply, "effects.reply"
                 )
     if isinstance(reply, dict) and "ok" in reply:
-        return environment.ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
+        return environment.ReadEffect(*parts), Records(parse_records(reply["ok"], "effects.reply"))
     return environment.ReadEffect(*parts), recorded_calls.ANSWERS["read"](reply, "effects.reply")
 
 

@@ -70,9 +70,9 @@ class FrontendLog:
         self.duties = Duties()
         self.time = -inf
         """The time of the frontend's previous event."""
-        self.forget()
+        self.forget_state()
 
-    def forget(self) -> None:
+    def forget_state(self) -> None:
         """Discard everything that is known about the frontend's state."""
         self._last = LastStamps()
         self.options: Options | None = None
@@ -100,7 +100,7 @@ class FrontendLog:
         incarnation = line.get("incarnation")
         is_traced = incarnation is not None or "start" in event.header.kinds
         if event.is_behind_gap or op == "open" or incarnation != self._incarnation or not is_traced:
-            self.forget()
+            self.forget_state()
             self.duties = Duties()
         self._incarnation = incarnation
         if op in LEAST and not is_documented(op, seen.args):
@@ -116,16 +116,16 @@ class FrontendLog:
         """Count a call as not judged, and forget the frontend's state if it may have changed."""
         self._report.tally[KIND_OF[event.name], reason] += 1
         if event.is_behind_gap or not CALLS[event.name].is_query:
-            self.forget()
+            self.forget_state()
 
     def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
-        """Judge a call with logged states before and after, and the change since the last."""
+        """Judge a call with logged states, and the state's change since the previous call."""
         prepared = event.prepared
         call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, seen)
         op, before = seen.op, call.before
         if seen.repairs:
             call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
-        if broken := self._last.compare(event, before, self._learned):
+        if broken := self._last.compare_stamp(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
             clause = clause_of_state("", f"state.{part}", seen.mode)
             self._report_mismatch(
@@ -152,7 +152,7 @@ class FrontendLog:
             self._report.tally[KIND_OF[op], ""] += 1
             versions = tuple(each.place for each in (read or {}).values() if each)
             self._report_mismatch(
-                event, KIND_OF[op], outcome, versions or self._last.places(before)
+                event, KIND_OF[op], outcome, versions or self._last.latest_changes(before)
             )
             self._journal, self._is_memory_whole = None, False
         self._last.remember(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
@@ -188,7 +188,7 @@ class FrontendLog:
         elif KIND_OF[op] == "start" and self.options:
             front = replace(front, options=self.options)
         check = partial(stamped.state_mismatch, event, call, front)
-        found = logged_calls.exact_match(front, seen, check)
+        found = logged_calls.replay_exactly(front, seen, check)
         return [found] if found else self._try_alternatives(event, seen, front, before, check)
 
     def _try_alternatives(
@@ -201,7 +201,7 @@ class FrontendLog:
         """
         outcome = logged_calls.judge_call([front], seen, check)
         seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
-        fronts = logged_calls.guess_variants(front, seen.planned)
+        fronts = logged_calls.variants_with_guesses(front, seen.planned)
         if isinstance(outcome, Mismatch):
             outcome = logged_calls.judge_call(fronts, seen, check)
         lack = why_stamp_incomplete(event, before, front) or why_event_incomplete(
@@ -211,14 +211,14 @@ class FrontendLog:
             if repair_wrappers(seen.op, event.header.repairs) and not self._is_memory_whole:
                 return lack or "a repair may remember calls that the log does not show"
 
-            def passes(fewer: Repairs) -> bool:
+            def is_allowed_with(fewer: Repairs) -> bool:
                 """Return whether the call is allowed for a frontend with only these repairs."""
                 judged = logged_calls.judge_call(fronts, replace(seen, repairs=fewer), check)
                 return isinstance(judged, list)
 
-            repair = missing_repair(seen.repairs, seen.op, passes)
+            repair = missing_repair(seen.repairs, seen.op, is_allowed_with)
             return lack or outcome._replace(clause=(repair or outcome).clause)
-        if not lack and not any(logged_calls.exact_match(each, seen, check) for each in fronts):
+        if not lack and not any(logged_calls.replay_exactly(each, seen, check) for each in fronts):
             self._report.add_variation(event.place, logged_calls.allowed_variations(seen.op))
         return outcome
 
@@ -257,7 +257,7 @@ class FrontendLog:
         self._report.tally[kind, why_reply_missing(seen)] += 1
         if isinstance(outcome, Mismatch):
             self._report_mismatch(event, kind, outcome, self._changed)
-            self.forget()
+            self.forget_state()
         elif not CALLS[seen.op].is_query:
             changed = self._changed if outcome == self._states else (*self._changed, event.place)
             begun = (self._states or outcome)[0]
@@ -288,7 +288,7 @@ class FrontendLog:
         return [replace(each, options=options) for each in outcome] if is_free else outcome
 
     def _count_view(self, read: Read | None) -> None:
-        """Count an installed view as checked, or as unchecked if `read` is None."""
+        """Count an installed view as checked, or as unchecked if the state it read is unknown."""
         reason = "the control plane is not known at the index that was read" if read is None else ""
         self._report.tally["views", reason] += 1
 
@@ -297,7 +297,9 @@ class FrontendLog:
     ) -> None:
         """Report a mismatch as a violation of `law`; `others` are the related events."""
         about = frozenset(log_format.ids_named_by(event.fields))
-        self._report.reject(LogViolation(event.place, law, found.clause, str(found), others, about))
+        self._report.add_impossible(
+            LogViolation(event.place, law, found.clause, str(found), others, about)
+        )
 
 
 def judge_take_journal(
@@ -308,9 +310,9 @@ def judge_take_journal(
     if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
     if isinstance(seen.reply, list):
-        given = (log_format.command_of(each, "reply") for each in seen.reply)
+        given = (log_format.parse_command(each, "reply") for each in seen.reply)
         if not all(each in given for each in known):
-            due = {"in this order, among others,": logged_calls.reply_term(seen.op, known)}
+            due = {"in this order, among others,": logged_calls.reply_json(seen.op, known)}
             return Mismatch("reply", due, seen.reply, clause)
     if after != replace(before, journal=0):
         allowed = stamps.encode_stamp(replace(before, journal=0))

@@ -103,7 +103,7 @@ class Numbering:
             yield event
 
     def _accept_jump(self, event: LogEvent, role: tuple[str, str], known: LastEvent | None) -> bool:
-        """Record an event with an unexpected sequence number, and report gaps or repetitions.
+        """Track an event whose sequence number is not the next one, and report gaps or repeats.
 
         Returns False if the event is a duplicate and should be skipped.
         """
@@ -142,7 +142,7 @@ class Numbering:
         return True
 
     def _check_time_order(self, event: LogEvent, last: LastEvent) -> bool:
-        """Report an event far older than its node's last unnumbered one; return whether it is.
+        """Report an event that is far older than its node's last one, and return whether it is.
 
         This is for events without a sequence number.
         """
@@ -176,9 +176,9 @@ class LogFile:
         self._has_damage = False
         """Whether a line since the last footer could not be read."""
         if self._header:
-            report.begin(self._header)
+            report.note_header(self._header)
 
-    def events(self, batches: Iterable[Batch]) -> Iterator[LogEvent]:
+    def parse_events(self, batches: Iterable[Batch]) -> Iterator[LogEvent]:
         """Parse batches of numbered lines, and yield their events.
 
         Raises CommandError for a file of another format. Consecutive events in a batch are parsed
@@ -191,17 +191,17 @@ class LogFile:
             for number, raw in batch:
                 for item in self._objects_or_error(number, raw):
                     try:
-                        if type(item) is dict and (name := event_named(item)):
+                        if type(item) is dict and (name := known_event_name(item)):
                             ahead.append(self._parse_event(number, name, item))
                         else:
-                            yield from drain(ahead)
+                            yield from drain_events(ahead)
                             self._handle_non_event(number, raw, item)
                     except (MalformedError, RecursionError) as error:
-                        yield from drain(ahead)
+                        yield from drain_events(ahead)
                         self._numbering.damaged += 1
                         self._has_damage = True
                         self._report_flaw("damaged", Exit.USAGE, number, str(error))
-            yield from drain(ahead)
+            yield from drain_events(ahead)
         self._report_unmatched()
         if self._header is None:
             said = f"{self._name} holds no event of {log_format.FORMAT}; --mapping reads other logs"
@@ -235,9 +235,9 @@ class LogFile:
         try:
             is_otlp = self._mapping is not None and self._mapping.is_otlp
             text = otlp.replace_surrogates(raw) if is_otlp else raw
-            found = object_in(text, is_native=not self._mapping)
+            found = json_object_in(text, is_native=not self._mapping)
         except orjson.JSONDecodeError as error:
-            if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
+            if self._mapping and self._mapping.ignores(raw.decode(errors="replace")):
                 return [{}]
             self._refuse_binary(number, raw)
             raise MalformedError(why_invalid(raw, error)) from None
@@ -249,11 +249,11 @@ class LogFile:
         """Return a line's events under the mapping, if any, and report doubtful lines."""
         if self._mapping is None:
             return [found or {}]
-        lines = self._mapping.lines_of(found, raw) or [{}]
+        lines = self._mapping.convert_line(found, raw) or [{}]
         if not self._unfit and self._mapping.has_unmatched_text(found, raw):
             self._unfit = number
         is_narrow = "wide" not in self._report.flaws
-        if is_narrow and any(lines) and self._mapping.skips_event(found, raw):
+        if is_narrow and any(lines) and self._mapping.ignores_line(found, raw):
             said = (
                 "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
             )
@@ -342,7 +342,7 @@ class LogFile:
             self._header = log_format.parse_header(line)
         except MalformedError as error:
             raise CommandError(f"{self._name}:{number}: {error}") from None
-        self._report.begin(self._header)
+        self._report.note_header(self._header)
 
     def _parse_event(self, number: int, name: str, line: Line) -> LogEvent:
         """Parse a line into an event, count it, and update the file's header with its time."""
@@ -356,7 +356,7 @@ class LogFile:
         self._count, self._has_events = self._count + 1, True
         if None in line.values():  # an optional field that is null is not there
             line = {key: each for key, each in line.items() if each is not None or key == "reply"}
-        if self._numbering.names.rename(line) and not self._header.is_placement_own:
+        if self._numbering.names.rewrite_event(line) and not self._header.is_placement_own:
             self._header.is_placement_own = True
             said = "the choice of replicas is not judged, as brokers are not named by strings"
             self._report_flaw("placement", Exit.OK, number, said)
@@ -378,13 +378,13 @@ class LogFile:
         self._report.add_flaw(sort, code, f"{self._name}:{number}: {said}")
 
 
-def event_named(line: Line) -> str | None:
+def known_event_name(line: Line) -> str | None:
     """Return the event name of a JSON object, or None if it is not a known event."""
     name = line.get("event")
     return name if type(name) is str and name in KIND_OF else None
 
 
-def drain(ahead: list[LogEvent]) -> list[LogEvent]:
+def drain_events(ahead: list[LogEvent]) -> list[LogEvent]:
     """Return the buffered events, and clear the buffer `ahead`.
 
     The first event gets the others in its `ahead` field, so that the judge can prepare them
@@ -397,7 +397,7 @@ def drain(ahead: list[LogEvent]) -> list[LogEvent]:
     return events
 
 
-def object_in(raw: bytes, *, is_native: bool) -> Line | None:
+def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
     """Return the JSON object embedded in a line, or None. Raises JSONDecodeError if damaged."""
     begun = OBJECT.search(raw)
     before = raw[: begun.start() if begun else None]
@@ -450,7 +450,7 @@ def why_invalid(raw: bytes, error: orjson.JSONDecodeError) -> str:
     return f"not JSON, and counted as a lost event: {error.msg}, column {error.colno}"
 
 
-def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:
+def read_line_batches(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:
     """Yield a file's numbered lines in batches, one JSON object per line. Raises CommandError."""
     try:
         source = Path("/dev/stdin") if path == STANDARD_INPUT else path
@@ -472,19 +472,21 @@ def events_from_files(
     streams = streams or {}
     numbering, size = Numbering(report), max(AHEAD // (len(paths) or 1), DEFAULT_BUFFER_SIZE)
     files = [
-        LogFile(str(path), report, numbering, mapping).events(
-            batches_of(path, size, streams.get(path))
+        LogFile(str(path), report, numbering, mapping).parse_events(
+            read_line_batches(path, size, streams.get(path))
         )
         for path in paths
     ]
     return numbering.deduplicate(heapq.merge(*files, key=TIME))
 
 
-def events_in(lines: Iterable[bytes], report: LogReport, name: str = "log") -> Iterator[LogEvent]:
+def events_from_lines(
+    lines: Iterable[bytes], report: LogReport, name: str = "log"
+) -> Iterator[LogEvent]:
     """Yield the events of a log whose lines are already in memory."""
     numbering = Numbering(report)
     left = (each for each in enumerate(lines, 1) if not each[1].isspace())
     batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
     return numbering.deduplicate(
-        LogFile(name, report, numbering).events(one_object_per_line(batches))
+        LogFile(name, report, numbering).parse_events(one_object_per_line(batches))
     )

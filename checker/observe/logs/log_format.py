@@ -257,7 +257,7 @@ def position_of(key: bytes | None, size: int) -> vocabulary.Position:
 
 
 @with_cache
-def record_of(term: terms.Term, name: str) -> vocabulary.Record:
+def parse_record(term: terms.Term, name: str) -> vocabulary.Record:
     """Parse a record that is logged with its key and value, or with its hash and size."""
     given: Any = terms.fields(term, name)
     key, value, offset = given.get("key", 0), given.get("value"), given.get("offset")
@@ -281,30 +281,30 @@ def record_of(term: terms.Term, name: str) -> vocabulary.Record:
     return replace(bare, value=Withheld(value, size - encoded_size(bare)))
 
 
-def records_of(term: terms.Term, name: str) -> tuple[vocabulary.Record, ...]:
-    """Parse a list of records."""
-    return tuple([record_of(each, name) for each in items(term, name)])
+def parse_records(term: terms.Term, name: str) -> tuple[vocabulary.Record, ...]:
+    """Parse a JSON list of records; `name` names the field in a MalformedError."""
+    return tuple([parse_record(each, name) for each in items(term, name)])
 
 
 range_id_of: Reader[RangeId] = with_cache(RANGE.decode)
 
 
 @with_cache
-def segment_of(term: terms.Term, name: str) -> SegmentId:
-    """Parse a segment id."""
+def parse_segment_id(term: terms.Term, name: str) -> SegmentId:
+    """Parse a segment id from `[range id, number]`; `name` names the field in a MalformedError."""
     range_id, number = items(term, name, 2)
     return SegmentId(range_id_of(range_id, name), vocabulary.Sequence(count(number, name)))
 
 
 @with_cache
-def command_of(term: terms.Term, name: str) -> Command:
+def parse_command(term: terms.Term, name: str) -> Command:
     """Parse a command, accepting a negative start offset in a registration.
 
     A hole in the protocol lets correct frontends register such offsets.
     """
     match term:
         case [RegisterSegment.tag, range_id, segment_id, replicas, start]:
-            ids = range_id_of(range_id, name), segment_of(segment_id, name)
+            ids = range_id_of(range_id, name), parse_segment_id(segment_id, name)
             return RegisterSegment(*ids, brokers_of(replicas, name), Offset(whole(start, name)))
         case _:
             found: Command = codec_for(Command).decode(term, name)
@@ -334,7 +334,7 @@ def parse_roll(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSO
     """
     match term:
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
-            one = segment_of(term.get("segment_id"), f"{name}.segment_id")
+            one = parse_segment_id(term.get("segment_id"), f"{name}.segment_id")
             range_id = range_id_of(term.get("range_id"), f"{name}.range_id")
             return Roll(range_id, one, Broker(primary), Offset(start), term["fence_sent_at"])
         case _:
@@ -343,14 +343,14 @@ def parse_roll(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSO
 
 
 OWN: Mapping[str, Reader[Any]] = {
-    "records": records_of,
+    "records": parse_records,
     "range": range_id_of,
-    "segment": segment_of,
+    "segment": parse_segment_id,
     "roll": parse_roll,
     "segments": lambda term, name: tuple(
         parse_listed_segment(each, name) for each in items(term, name)
     ),
-    "commands": lambda term, name: tuple([command_of(each, name) for each in items(term, name)]),
+    "commands": lambda term, name: tuple([parse_command(each, name) for each in items(term, name)]),
 }
 READERS = {
     call: [

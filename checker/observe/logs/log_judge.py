@@ -14,15 +14,20 @@ from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.checker.model.calls.terms import MalformedError, count, field, text, wrong_value
 from malachi_model.checker.observe.logs import log_format, stamped
 from malachi_model.checker.observe.logs.controlplane import CommandLog
-from malachi_model.checker.observe.logs.delivery import PAGES, Duties, omissions_of, shows_reads
+from malachi_model.checker.observe.logs.delivery import PAGES, Duties, logs_reads, omissions_of
 from malachi_model.checker.observe.logs.effects import parse_call
 from malachi_model.checker.observe.logs.frontends import FrontendLog, Read
-from malachi_model.checker.observe.logs.log_format import KIND_OF, LogEvent, effects_in, segment_of
+from malachi_model.checker.observe.logs.log_format import (
+    KIND_OF,
+    LogEvent,
+    effects_in,
+    parse_segment_id,
+)
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch
 from malachi_model.checker.observe.logs.segments import Segments
 from malachi_model.checker.observe.logs.stamped import INSTALLS, PRODUCES, StampedCall
-from malachi_model.checker.observe.logs.stamps import NOTHING, read_stamp
+from malachi_model.checker.observe.logs.stamps import NOTHING, parse_stamp
 from malachi_model.checker.observe.logs.stores import StoreJudge
 from malachi_model.checker.observe.logs.views import Views
 from malachi_model.checker.support.exits import Exit
@@ -52,7 +57,7 @@ class EventLogJudge:
         self._views = Views(report)
         self.segments = Segments(report, self._stores)
 
-    def take(self, event: LogEvent) -> None:
+    def add_event(self, event: LogEvent) -> None:
         """Judge an event now, or queue it until the log entries that it refers to are read."""
         self.report.events += 1
         if event.ahead:
@@ -69,11 +74,11 @@ class EventLogJudge:
         else:
             self._judge_or_queue(event)
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Judge the events that are still queued, and run the checks for the end of the log."""
         for node in list(self._waiting):
             self._judge_queued(node, WAITING + 1)
-        self.segments.end()
+        self.segments.finish()
         self.report.note_absent_kinds()
 
     def _options_at(self, node: str) -> Options | None:
@@ -88,7 +93,7 @@ class EventLogJudge:
             self.report.add_flaw("malformed", Exit.USAGE, f"{event.place} cannot be read: {error}")
             self._frontends.pop(event.node, None)
             if event.node in self._stores:
-                self._stores[event.node].lose(event)
+                self._stores[event.node].note_gap(event)
 
     def _judge_entry(self, event: LogEvent) -> None:
         """Judge a control plane log entry or snapshot, and update the facts about segments."""
@@ -103,7 +108,7 @@ class EventLogJudge:
         last, since = log.index, log.time
         found = None
         if event.name == "snapshot":
-            self.segments.note_snapshot(event, log.restore(event))
+            self.segments.note_snapshot(event, log.load_snapshot(event))
         else:
             found = log.judge_entry(event)
         if log.index > last and (not found or line.get("previous", log.index - 1) != last):
@@ -119,11 +124,11 @@ class EventLogJudge:
         store = self._stores[node]
         if len(self._stores) > NODES:
             self._stores.popitem(last=False)
-            store.lose(event)
+            store.note_gap(event)
         if copy := store.judge_event(event):
             self.segments.note_answer(event, copy)
         elif event.name == "drop":
-            self.segments.note_drop(event, segment_of(event.fields["segment"], "segment"))
+            self.segments.note_drop(event, parse_segment_id(event.fields["segment"], "segment"))
 
     def _judge_or_queue(self, event: LogEvent) -> None:
         """Judge a call now, or queue it until the control plane entries it needs are read."""
@@ -176,15 +181,15 @@ class EventLogJudge:
         read = self._vnode_states_read(event, seen) if op in INSTALLS else None
         frontend.judge_event(event, seen, read)
         is_unread = op in INSTALLS and read is None
-        if is_unread and "before" in event.fields and installs_unchanged(event):
-            after = read_stamp(event.fields.get("after", {}), "after", stamped.stamp_before(event))
+        if is_unread and "before" in event.fields and installs_view_as_read(event):
+            after = parse_stamp(event.fields.get("after", {}), "after", stamped.stamp_before(event))
             self._views.check_installed(event, after, indexes_reached(event, seen))
         if op in PRODUCES:
             self.report.produces += 1
         if op in ROUTING:
             self.segments.consumers.note_ranges(event)
         self._note_duties(event, seen, frontend)
-        if op in PAGES and shows_reads(event):
+        if op in PAGES and logs_reads(event):
             self._note_omissions(event, seen, frontend.duties)
         if seen.effects:
             self._compare_replies(event)
@@ -192,7 +197,7 @@ class EventLogJudge:
             self._collect_answers(event, seen, frontend.duties)
 
     def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
-        """Note the call's time and, for a refresh or recovery, what reads must now deliver."""
+        """Note a call's time, and which records a refresh or recovery obliges reads to deliver."""
         if seen.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
             for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
@@ -222,7 +227,7 @@ class EventLogJudge:
             self.segments.consumers.note_page(event, seen, block.parents)
         is_certain = is_stamped or not block.parents
         for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
-            self.segments.delivery.note_omission(each, duties.of(each.range_id))
+            self.segments.delivery.note_omission(each, duties.duty_for(each.range_id))
 
     def _vnode_states_read(self, event: LogEvent, seen: LoggedCall) -> Read | None:
         """Return the state of each control plane shard that a call read; None if one is unknown."""
@@ -253,12 +258,12 @@ class EventLogJudge:
             if version.entry != entry:
                 said = str(Mismatch(f"entry {index}, as it was heard,", version.entry, entry))
                 about = frozenset(log_format.ids_named_by(event.fields))
-                self.report.reject(
+                self.report.add_impossible(
                     LogViolation(event.place, "replies", "RNG-43", said, (version.place,), about)
                 )
 
     def _collect_answers(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
-        """Pass to `Segments` the answers that a call got from stores and the control plane.
+        """Record the answers that a call got from stores and the control plane, by segment.
 
         `Segments` compares them with what those nodes logged themselves.
         """
@@ -267,9 +272,11 @@ class EventLogJudge:
             if isinstance(effect, CommandEffect):
                 segments.note_command(event, effect.command, got.reply)
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Appended):
-                segments.acknowledge(event, duties, effect.segment, got.last, len(effect.records))
+                segments.note_acknowledged(
+                    event, duties, effect.segment, got.last, len(effect.records)
+                )
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Sealed):
-                segments.claim(event, effect.segment, "refused", got.end_offset)
+                segments.add_claim(event, effect.segment, "refused", got.end_offset)
             elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
                 segments.note_eof(event, effect)
             elif (
@@ -280,16 +287,16 @@ class EventLogJudge:
             ):
                 segments.note_read(event, effect, got.records)
         if seen.op == "adopt_offsets":
-            segments.acknowledge(event, duties, args["segment"], args["last"])
+            segments.note_acknowledged(event, duties, args["segment"], args["last"])
         elif seen.op == "forget_sealed":
-            segments.claim(event, args["segment"], "refused", args["end_offset"])
+            segments.add_claim(event, args["segment"], "refused", args["end_offset"])
         elif KIND_OF[seen.op] == "seal":
             roll = args["roll"]
             segments.facts_of(roll.segment_id, event.until).replicas.add(roll.primary)
-            segments.claim(event, roll.segment_id, "fenced", args["end_offset"])
+            segments.add_claim(event, roll.segment_id, "fenced", args["end_offset"])
 
 
-def installs_unchanged(event: LogEvent) -> bool:
+def installs_view_as_read(event: LogEvent) -> bool:
     """Return whether an `open` or `put_cache` installs its view as read, unaltered by repairs."""
     return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
@@ -323,7 +330,7 @@ def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tu
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index
-    topic = vnodes.topic_of(log_format.command_of(effect.get("request"), "effects.request"))
+    topic = vnodes.topic_of(log_format.parse_command(effect.get("request"), "effects.request"))
     return (topic and vnodes.route(ring, topic)) or ring.ring[0][1], index if topic else 0
 
 
@@ -337,10 +344,10 @@ def judge_events(
     """
     report = judge.report
     for event in events:
-        judge.take(event)
+        judge.add_event(event)
         if report.impossible and beyond is not None:
             beyond -= 1
             if beyond < 0:
                 report.add_flaw("stop", Exit.OK, f"stopped at {event.place}; --all reads on")
                 break
-    judge.end()
+    judge.finish()

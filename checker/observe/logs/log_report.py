@@ -48,7 +48,7 @@ LAWS: Mapping[str, LogInvariant] = {
 }
 
 
-def roles_of(law: str) -> set[str]:
+def roles_compared_by(law: str) -> set[str]:
     """Return the roles of the nodes whose events an invariant compares."""
     roles = {log_format.ROLE_OF[kind] for kind in LAWS[law].kinds}
     return roles | {"frontend"} if law in {"continuity", "replies"} else roles
@@ -65,14 +65,14 @@ class LogViolation(NamedTuple):
     contradicts: tuple[EventPlace, ...] = ()
     about: frozenset[RangeId | SegmentId] = frozenset()
 
-    def lines(self, word: str) -> Iterator[str]:
+    def report_lines(self, word: str) -> Iterator[str]:
         """Yield this violation's report lines; `word` labels it "impossible" or "harm"."""
         yield f"{self.place}: {word}"
         yield f"  {self.text}"
         yield f"  {self.clause}: {sentence_of(self.clause)}"
         yield from (f"  contradicts {each}" for each in self.contradicts)
 
-    def content(self) -> dict[str, object]:
+    def as_json(self) -> dict[str, object]:
         """Return this violation as an object of the JSON report."""
         said = {name: getattr(self, name) for name in ("law", "clause", "text")}
         others = [each._asdict() for each in self.contradicts]
@@ -159,7 +159,7 @@ class LogReport:
     has_unnumbered: bool = False
     """Whether any event lacked its sequence number `n`."""
 
-    def begin(self, header: LogHeader) -> None:
+    def note_header(self, header: LogHeader) -> None:
         """Note a header's clock skew and logged kinds, and add the user's repairs to it."""
         header.repairs |= self.repairs
         self.kinds |= header.kinds
@@ -173,20 +173,20 @@ class LogReport:
         for kind in set(log_format.ROLES[role]) - header.kinds - {"command"}:
             self.lacking.setdefault(kind, place.file)
 
-    def reject(self, found: LogViolation) -> None:
+    def add_impossible(self, found: LogViolation) -> None:
         """Record an event that no correct node could have logged."""
-        self._keep("impossible", self.impossible, found)
+        self._add_violation("impossible", self.impossible, found)
 
     def add_harm(self, found: LogViolation) -> None:
         """Record harm: a guarantee to clients was broken."""
-        self._keep("harm", self.harm, found)
+        self._add_violation("harm", self.harm, found)
 
     def add_variation(self, place: EventPlace, allowance: str) -> None:
         """Count a call that differs from the reference in a way that the specification allows."""
         first, times, _ = self.variations.get(place.name, (place, 0, allowance))
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
-    def _keep(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
+    def _add_violation(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
         """Count and announce a violation; insert it in `kept`, which holds the earliest `KEPT`."""
         self.counts[sort] += 1
         insort(kept, found, key=lambda each: each.place)
@@ -226,14 +226,14 @@ class LogReport:
             self.add_flaw(sort, Exit.OK, f"{sign.place}: {sign.text}. {said}")
             self.tally["durability", "only a client history shows what readers get"] += 1
 
-    def notes(self) -> list[str]:
+    def flaw_lines(self) -> list[str]:
         """Return one line for each sort of problem that the log has."""
         return [
             text + (f" (and {self.counts[sort] - 1:,} more)" if self.counts[sort] > 1 else "")
             for sort, (_, text) in self.flaws.items()
         ]
 
-    def shares(self) -> Iterator[CheckedShare]:
+    def coverage(self) -> Iterator[CheckedShare]:
         """Yield for each invariant how often it was checked, and the main reason for any gap."""
         for name, law in LAWS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
@@ -243,7 +243,7 @@ class LogReport:
                 reason = f"the header's kinds lack {', '.join(missing)}"
             elif kind := next((each for each in law.kinds if each in self.lacking), None):
                 reason = f"the kinds of {self.lacking[kind]} lack {kind}"
-            elif absent := sorted(roles_of(name) - self.nodes.keys()):
+            elif absent := sorted(roles_compared_by(name) - self.nodes.keys()):
                 reason = f"no {absent[0]} is logged"
             elif name == "durability" and self.produces and not self.acknowledged:
                 reason = f"nothing is acknowledged in {counted(self.produces, 'produce')}"
@@ -256,22 +256,22 @@ class LogReport:
         may lack some kinds of events, such as heals.
         """
         if required is None:
-            required = [each.law for each in self.shares() if each.reason != IDLE] or LAWS
+            required = [each.law for each in self.coverage() if each.reason != IDLE] or LAWS
         codes = [code for code, _ in self.flaws.values()]
         if self.impossible or (self.harm and not allows_harm):
             codes.append(Exit.BROKEN)
         if not self.events:
             return Exit.USAGE if Exit.USAGE in codes else Exit.NOTHING
-        if any(each.reason and each.law in required for each in self.shares()):
+        if any(each.reason and each.law in required for each in self.coverage()):
             codes.append(Exit.UNDETERMINED)
         return worst(codes)
 
-    def lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
-        """Yield the text report, with at most `most` impossible events; see `--require`."""
+    def report_lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
+        """Yield the text report: up to `most` impossible events, harm, and what was not checked."""
         for each in self.impossible[:most]:
-            yield from each.lines("impossible")
+            yield from each.report_lines("impossible")
         for each in self.harm[:TOLD]:
-            yield from each.lines("harm")
+            yield from each.report_lines("harm")
         if self.harm and not self.impossible:
             yield (
                 "No judged event is impossible. The documented protocol can do such harm by"
@@ -280,7 +280,7 @@ class LogReport:
         for first, times, _ in sorted(self.variations.values()):
             more = f" (and {times - 1:,} more)" if times > 1 else ""
             yield f"{first}: differs from the reference in a way that is allowed{more}"
-        yield from self.notes()
+        yield from self.flaw_lines()
         if self.events and not self.impossible:
             yield from self._unchecked_lines(required)
             nodes = ", ".join(nodes_phrase(*each) for each in sorted(self.nodes.items()))
@@ -290,13 +290,13 @@ class LogReport:
         if self.harm:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
         if self.events and not self.impossible:
-            whole = sum(not each.reason for each in self.shares())
+            whole = sum(not each.reason for each in self.coverage())
             said += f"; {whole} of {len(LAWS)} checks judged whole"
         yield said
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
         """Yield report lines on the checks that were not fully judged, or that are `required`."""
-        shares = [each for each in self.shares() if not required or each.law in required]
+        shares = [each for each in self.coverage() if not required or each.law in required]
         harmed = {each.law for each in self.harm}
         passed = [each.law for each in shares if not each.reason and each.law not in harmed]
         if required and passed:
@@ -309,21 +309,21 @@ class LogReport:
             yield f"  {law:<11} {share} judged: {reason}"
         if idle := [each.law for each in shares if each.reason == IDLE]:
             yield f"No event puts these checks to the test: {', '.join(idle)}"
-        if others := [each.law for each in self.shares() if each.reason and each not in shares]:
+        if others := [each.law for each in self.coverage() if each.reason and each not in shares]:
             yield f"Not required, and not judged whole: {', '.join(others)}"
 
-    def content(self) -> dict[str, object]:
-        """Return the content of the JSON report."""
+    def as_json(self) -> dict[str, object]:
+        """Return the report as a JSON object: violations, allowed differences and coverage."""
         return {
             "events": self.events,
-            "impossible": [each.content() for each in self.impossible],
-            "harm": [each.content() for each in self.harm],
+            "impossible": [each.as_json() for each in self.impossible],
+            "harm": [each.as_json() for each in self.harm],
             "allowed": [
                 {"first": first._asdict(), "times": times, "by": allowance}
                 for first, times, allowance in sorted(self.variations.values())
             ],
-            "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.shares()],
-            "notes": self.notes(),
+            "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.coverage()],
+            "notes": self.flaw_lines(),
         }
 
 

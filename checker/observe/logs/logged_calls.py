@@ -87,7 +87,7 @@ StateCheck = Callable[[Frontend], Mismatch | None]
 """A function that compares a state of the reference with the logged state after the call."""
 
 
-def reply_term(op: str, reply: object) -> Term:
+def reply_json(op: str, reply: object) -> Term:
     """Encode the reply of a call as it appears in an event."""
     if type(reply) is Ok:
         return "ok"
@@ -134,24 +134,24 @@ class Replay:
 
     def command(self, view: View, command: Command) -> tuple[View, Any]:
         """Return the new view and the logged reply for a command to the control plane."""
-        found = self._answer(CommandEffect(command))
+        found = self._next_answer(CommandEffect(command))
         return environment.view_after_reply(found.view, view, command, EPOCH), found.reply
 
     def replicate(self, dispatch: vocabulary.Dispatch) -> Any:  # noqa: ANN401 # what was seen
         """Return the logged answer to a batch."""
-        return self._answer(environment.as_effect(dispatch))
+        return self._next_answer(environment.as_effect(dispatch))
 
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> Any:  # noqa: ANN401
         """Return the logged answer to a read from a store."""
-        return self._answer(ReadEffect(broker, segment_id, offset, max_records))
+        return self._next_answer(ReadEffect(broker, segment_id, offset, max_records))
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Return the topic policy with this name."""
         return self._seen.policies.get(name)
 
-    def _answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
+    def _next_answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
         """Return the logged answer; raise OtherEffectError if the log has another request."""
         asked, answered = next(self.left, (None, None))
         if asked != effect:
@@ -176,13 +176,13 @@ def replay_on_reference(front: Frontend, seen: LoggedCall) -> Answered | None:
     return None if next(replay.left, None) else found
 
 
-def exact_match(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> Frontend | None:
-    """Return the frontend after a call if effects, reply and `check` of state match, else None."""
+def replay_exactly(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> Frontend | None:
+    """Replay a call; return the new frontend if requests, reply and state all match, else None."""
     found = replay_on_reference(front, seen)
     if found is None:
         return None
     after, reply = found
-    if reply_term(seen.op, reply) != seen.reply and reply_mismatch(reply, seen):
+    if reply_json(seen.op, reply) != seen.reply and reply_mismatch(reply, seen):
         return None
     return None if check and check(after) else after
 
@@ -197,7 +197,7 @@ def judge_call(
     is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
-    if is_determined and not seen.repairs and (found := exact_match(fronts[0], seen, check)):
+    if is_determined and not seen.repairs and (found := replay_exactly(fronts[0], seen, check)):
         return [found]
     fitting: list[Frontend] = []
     wrong: list[tuple[int, Mismatch]] = []
@@ -252,7 +252,7 @@ def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behav
 
 
 def injected_answers(seen: LoggedCall) -> Iterator[environment.Injected]:
-    """Yield the logged answers to commands and batches as `Injected`; further requests fail."""
+    """Yield the logged answers to commands and batches, for a replay; later requests fail."""
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -270,7 +270,7 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 def replay_read(
     reads: Reads, knows: Frontend | None, asked: ways.CallInput, front: Frontend, world: Backend
 ) -> ways.Behaviour:
-    """Replay a read call on the logged `reads`; with `knows`, they end at its offset counter."""
+    """Run a read call on stores that hold only what the logged `reads` returned."""
     stores = LoggedStores(world, reads, knows)
     return stores.behaviour(asked.operation, *asked.operation.run(front, asked.args, stores))
 
@@ -329,7 +329,7 @@ def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
             )
             if one is not None and other is not None and type(one) is not type(other):
                 allowed = {environment.KINDS[type(one)]: allowed}
-            if isinstance(other, CommandEffect) and is_out_of_place(other.command, due, seen.op):
+            if isinstance(other, CommandEffect) and is_extra_command(other.command, due, seen.op):
                 return extra_command_mismatch(other.command, allowed, observed, seen.op)
             clause = mismatches.clause_of_effect(seen.op, one, "")
             return Mismatch(
@@ -338,7 +338,7 @@ def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
     return None
 
 
-def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> bool:
+def is_extra_command(command: Command, due: Sequence[Effect | None], op: str) -> bool:
     """Return whether a call, other than a seal or heal, sends a kind of command not in `due`."""
     is_due = any(isinstance(one, CommandEffect) and one.command.tag == command.tag for one in due)
     return not is_due and KIND_OF[op] not in {"seal", "heal"}
@@ -354,7 +354,7 @@ def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: 
 
 def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
     """Return the mismatch between the logged reply and the allowed `reply`, or None."""
-    found = first_mismatch("reply", reply_term(seen.op, reply), seen.reply)
+    found = first_mismatch("reply", reply_json(seen.op, reply), seen.reply)
     if found is None or seen.reply == UNSAID:
         return None
     path = found.path
@@ -396,7 +396,7 @@ def in_range_order(reply: Term) -> Term:
             return reply
 
 
-def guess_variants(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
+def variants_with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
     """[RFR-35] Return copies of a frontend that differ in which offset counters are guesses.
 
     A counter is a guess if no answer has confirmed the range's end, and the log does not show which

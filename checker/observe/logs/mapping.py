@@ -144,14 +144,16 @@ class LogMapping:
     skip: re.Pattern[str] | None = None
     """A regular expression for the log text that is not an event, and is to be ignored."""
 
-    def skips(self, said: str) -> bool:
+    def ignores(self, said: str) -> bool:
         """Return whether a text is blank or fully matches the `skip` pattern."""
         said = said.strip()
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
-    def skips_event(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether there is a `skip` pattern and it skips this line; never for a footer."""
-        return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
+    def ignores_line(self, value: Line | None, raw: bytes) -> bool:
+        """Return whether the mapping has a `skip` pattern that matches this line, not a footer."""
+        return (
+            bool(self.skip) and not is_footer(value) and self.ignores(raw.decode(errors="replace"))
+        )
 
     def has_unmatched_text(self, value: Line | None, raw: bytes) -> bool:
         """Whether a line has text that no rule matches, and that may be part of a damaged event."""
@@ -161,13 +163,13 @@ class LogMapping:
         start, end = (0, 0) if value is None else (said.find("{"), said.rfind("}") + 1)
         if (start, end) != (0, len(said)) and not is_footer(value):
             rule = next((each for each in self.rules if each.event_from(value or {}, said)), None)
-            if rule is None and self.skips(said):
+            if rule is None and self.ignores(said):
                 return False
             if rule and rule.text_pattern and (found := rule.text_pattern.search(said)):
                 start, end = found.span()
-        return not (self.skips(said[:start]) and self.skips(said[end:]))
+        return not (self.ignores(said[:start]) and self.ignores(said[end:]))
 
-    def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
+    def convert_line(self, value: Line | None, raw: bytes) -> list[Item]:
         """Convert a raw line and its JSON `value` to events or errors; `{}` stands for no event."""
         if value and is_footer(value):
             return [value]
@@ -182,7 +184,7 @@ class LogMapping:
                 "other text touches the last field of this event, which may be cut short; if that"
                 " text belongs there, let `match` read it"
             )
-        line = self._first_match(value or {}, said)
+        line = self._apply_first_rule(value or {}, said)
         if UNDECODED in said and UNDECODED.encode() not in raw and UNDECODED in str(line):
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
         return [line]
@@ -190,7 +192,7 @@ class LogMapping:
     def _otlp_events(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
         """Yield the event, or the error, for each record of an OpenTelemetry export request."""
         try:
-            for record in otlp.records_of(request):
+            for record in otlp.log_records_in(request):
                 try:
                     yield self._otlp_event(record, is_repaired=is_repaired)
                 except (MalformedError, RecursionError) as error:
@@ -201,13 +203,15 @@ class LogMapping:
     def _otlp_event(self, record: Line, *, is_repaired: bool) -> Item:
         """Return an OpenTelemetry record's event, its truncated body, or else an empty object."""
         given, said = otlp.with_plain_values(record)
-        line = self._first_match(given, said)
+        line = self._apply_first_rule(given, said)
         name = line.get("event")
         if isinstance(name, str) and name not in KIND_OF and otlp.OWN.isdisjoint(line):
             return {}
         if name and is_repaired and UNDECODED in said + str(given["attributes"]):
             raise MalformedError("a field of this event is not UTF-8")
-        is_cut = not line and isinstance(given["body"], otlp.TruncatedBody) and not self.skips(said)
+        is_cut = (
+            not line and isinstance(given["body"], otlp.TruncatedBody) and not self.ignores(said)
+        )
         return given["body"] if is_cut else line
 
     def _has_trailing_text(self, said: str) -> bool:
@@ -228,7 +232,7 @@ class LogMapping:
         rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
         return any(each.search(rest) for rest in rests for each in patterns)
 
-    def _first_match(self, line: Line, raw: str) -> Line:
+    def _apply_first_rule(self, line: Line, raw: str) -> Line:
         """Return the event that the first matching rule makes of a line; empty if none does."""
         return next(filter(None, (rule.event_from(line, raw) for rule in self.rules)), {})
 

@@ -36,7 +36,7 @@ def replace_surrogates(raw: bytes) -> bytes:
     return said.replace("\0", "\\\\").encode()
 
 
-def records_of(request: Line) -> Iterator[Line]:
+def log_records_in(request: Line) -> Iterator[Line]:
     """Yield each log record of an export request, with its OpenTelemetry resource and scope.
 
     Raises MalformedError if the structure around the records is invalid.

@@ -33,7 +33,7 @@ class Omission(NamedTuple):
     is_certain: bool
     """Whether every record at these offsets is known to belong to the page's stream."""
 
-    def has(self, offset: int) -> bool:
+    def covers(self, offset: int) -> bool:
         """Return whether an offset is among the omitted ones."""
         return self.start <= offset < self.stop
 

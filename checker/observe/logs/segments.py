@@ -132,7 +132,7 @@ class Segments:
                 facts.starts.add(segment.start_offset)
 
     def facts_of(self, segment_id: SegmentId, time: float) -> SegmentFacts:
-        """Return a segment's facts and mark them as used; this may judge and evict the oldest."""
+        """Return a segment's facts, adding them if new; if too many, judge and drop the oldest."""
         facts = self._facts.get(segment_id)
         if facts is None:
             facts = self._facts[segment_id] = SegmentFacts()
@@ -140,7 +140,7 @@ class Segments:
                 oldest = self._facts.popitem(last=False)
                 self._forgotten = max(self._forgotten, oldest[1].latest)
                 self._judge_losses(*oldest)
-                self.delivery.forget(oldest[0])
+                self.delivery.forget_segment(oldest[0])
         self._facts.move_to_end(segment_id)
         facts.latest = max(facts.latest, time)
         return facts
@@ -181,7 +181,7 @@ class Segments:
                 if facts.registered and not facts.sealed:
                     facts.sealed = facts.registered[0] + length, event.place
                     self._raise_edge(one.range_id, facts.sealed[0])
-                self.claim(event, one, "length", length)
+                self.add_claim(event, one, "length", length)
             case commands.DeleteSegment(one), Ok():
                 self._note_segment_deleted(event, one)
             case commands.DeleteTopic(topic), Ok():
@@ -194,7 +194,7 @@ class Segments:
             self._report_or_defer(one, self._facts[one])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
-        """Raise the highest known sealed end of a range to at least `edge`."""
+        """Raise to `edge` the offset below which no new segment of a range can start."""
         self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
         if len(self._edges) > SEGMENTS:
             self._edges.popitem(last=False)
@@ -226,7 +226,7 @@ class Segments:
 
     def _note_topic_deleted(self, event: LogEvent, topic: str) -> None:
         """Note that the control plane deleted a topic with all its segments."""
-        self.consumers.end(topic)
+        self.consumers.check_and_forget(topic)
         for one, facts in self._facts.items():
             if one.range_id.topic == topic:
                 facts.deleted = facts.deleted or event.place
@@ -266,12 +266,12 @@ class Segments:
         facts.dropped.pop(place.node, None)
         if copy.is_fenced:
             facts.latches.setdefault((copy.end, place.node), place)
-        self.settle()
+        self.decide_claims()
 
-    def acknowledge(
+    def note_acknowledged(
         self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
     ) -> None:
-        """Record that a frontend learned that a batch of at least `count` records is stored."""
+        """Record that a frontend learned that a batch is stored, up to the offset `last`."""
         facts, place = self.facts_of(segment_id, event.until), event.place
         self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
@@ -291,7 +291,7 @@ class Segments:
         self.consumers.note_acknowledged(segment_id.range_id, top)
         self.delivery.note_acknowledged(segment_id, top)
         duties.note_acknowledged(segment_id.range_id, top)
-        self.claim(event, segment_id, "stored", last + 1)
+        self.add_claim(event, segment_id, "stored", last + 1)
 
     def note_eof(self, event: LogEvent, read: ReadEffect) -> None:
         """Record an `eof` answer if it came from the primary, for an offset that it should hold.
@@ -339,7 +339,7 @@ class Segments:
             if not facts.newest or facts.newest[0] <= appended:
                 facts.newest = appended, last, told
 
-    def claim(self, event: LogEvent, segment_id: SegmentId, sort: Sort, number: int) -> None:
+    def add_claim(self, event: LogEvent, segment_id: SegmentId, sort: Sort, number: int) -> None:
         """Record that a node reports a store's answer, which the store's own events must confirm.
 
         `number` is the reported end offset or length.
@@ -352,7 +352,7 @@ class Segments:
             self._report.tally[NEEDS[sort][0], ""] += 1
             return
         self._claims.append(claim)
-        self.settle()
+        self.decide_claims()
 
     def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
         """Return the events in which a store gave the answer that another node has reported."""
@@ -383,7 +383,7 @@ class Segments:
         answers = self._timely_answers(claim, facts)
         return any(is_any or each.node in facts.replicas for each in answers)
 
-    def settle(self, *, is_last: bool = False) -> None:
+    def decide_claims(self, *, is_last: bool = False) -> None:
         """Decide the queued claims: store answers that frontends or the control plane reported.
 
         Each is confirmed, refuted or left undecided. Stops at the first one that later events may
@@ -400,7 +400,7 @@ class Segments:
                     return
                 if not reason:
                     answers = tuple(self._matching_answers(claim, facts))
-                    self._report.reject(unconfirmed_violation(claim, facts, answers))
+                    self._report.add_impossible(unconfirmed_violation(claim, facts, answers))
                 elif reason in {OTHER_START, STRANGER}:
                     text = unconfirmed_violation(claim, facts).text
                     said = f"{claim.place}: {text}; undecided, as {reason}"
@@ -409,7 +409,7 @@ class Segments:
             self._claims.popleft()
 
     def _may_be_decided_later(self, claim: ReportedAnswer, doubt: str) -> bool:
-        """Return whether later lines may decide a claim; `doubt` is why it is undecided now.
+        """Return whether later events may yet confirm or refute a store's reported answer.
 
         While this `claim` waits, all claims after it in the queue wait too.
         """
@@ -459,11 +459,11 @@ class Segments:
             min(before.opened, begun - STALE)
         )
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """At the end of the log, decide all unconfirmed store answers and all suspected losses."""
-        self.settle(is_last=True)
-        self.consumers.end()
-        self.delivery.end()
+        self.decide_claims(is_last=True)
+        self.consumers.check_and_forget()
+        self.delivery.check_remaining()
         for pair in self._facts.items():
             self._judge_losses(*pair)
 
@@ -498,7 +498,7 @@ class Segments:
         return self._why_reversible(segment_id, facts, loss) if loss else ""
 
     def _why_reversible(self, segment_id: SegmentId, facts: SegmentFacts, loss: Loss) -> str:
-        """Return why an event after the end of the log may still undo a loss; empty if none can."""
+        """Return why events after the log's end may undo a loss of records; empty if none can."""
         last, place = self._newest_entry(facts), max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
@@ -514,7 +514,7 @@ class Segments:
             return "the log is cut off, and the segment may still be registered"
         # A retired range registers nothing, so its sealed segments are never replaced.
         is_final = facts.deleted or (facts.sealed and edge == inf)
-        if not is_final and ends_before(last, loss, margin):
+        if not is_final and log_ends_before(last, loss, margin):
             return "the replicated log is cut off before that, and may have replaced the segment"
         if loss.cause.name == "drop" and self._may_be_copied_back(facts):
             return "the log is cut off, and a heal may still copy it from another store"
@@ -616,7 +616,7 @@ def loss_sentence(segment_id: SegmentId, loss: Loss) -> str:
     return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
 
 
-def ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
+def log_ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
     """Return whether the control plane's log ends before the events that show a lost record."""
     shown = (each for each in (loss.acknowledged, loss.cause) if KIND_OF[each.name] != "command")
     time, header = max(shown).time + margin, last.header

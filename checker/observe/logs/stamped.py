@@ -18,7 +18,7 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.logs import effects, log_format, stamps
 from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, LogEvent, Value
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, exact_match
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, replay_exactly
 from malachi_model.checker.observe.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Stamp
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import View, metadata_of
@@ -52,9 +52,9 @@ class StampedCall:
 
 
 @log_format.with_cache
-def parse_before(term: Term, name: str) -> tuple[Stamp, Frontend]:
+def parse_state_before(term: Term, name: str) -> tuple[Stamp, Frontend]:
     """Parse a frontend's logged state, and return it together with a `Frontend` in that state."""
-    stamp = stamps.read_stamp(term, name)
+    stamp = stamps.parse_stamp(term, name)
     return stamp, stamps.frontend_of(stamp)
 
 
@@ -62,14 +62,14 @@ def stamp_before(event: LogEvent) -> Stamp:
     """Return the logged state before an event's call. Raises MalformedError."""
     if type(event.prepared) is StampedCall:
         return event.prepared.before
-    return parse_before(event.fields["before"], "before")[0]
+    return parse_state_before(event.fields["before"], "before")[0]
 
 
 def parse_stamped_call(event: LogEvent, seen: LoggedCall) -> StampedCall:
     """Return a call with its logged states before and after it. Raises MalformedError."""
     line = event.fields
-    before, front = parse_before(line["before"], "before")
-    after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
+    before, front = parse_state_before(line["before"], "before")
+    after = stamps.parse_stamp(line["after"], "after", before) if "after" in line else before
     return StampedCall(seen, before, front, after)
 
 
@@ -112,7 +112,7 @@ def none_if_malformed(work: Callable[..., Value], *given: object) -> Value | Non
 
 
 def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend | None:
-    """Run the reference on a call from its own event alone; for a produce, set `call.options`.
+    """Replay a call on the reference from its logged state; a produce also gets `call.options`.
 
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
     if it does not, or if the call depends on earlier events.
@@ -125,7 +125,7 @@ def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) ->
     if op in PRODUCES:
         call.options = options or logged_options(event)
         front = state_before_produce(event, call, call.options)
-    return exact_match(front, seen, partial(state_mismatch, event, call, front))
+    return replay_exactly(front, seen, partial(state_mismatch, event, call, front))
 
 
 def lacks_range(call: StampedCall) -> bool:
@@ -179,7 +179,7 @@ def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
 def state_mismatch(
     event: LogEvent, call: StampedCall, begun: Frontend, front: Frontend
 ) -> Mismatch | None:
-    """Compare the logged state after a call with `front`, the reference's result from `begun`."""
+    """Return how the logged state after a call differs from the reference's `front`, or None."""
     seen, before, after = call.seen, call.before, call.after
     if front is begun and after is before:
         return None
@@ -211,7 +211,7 @@ def state_mismatch(
 
 
 def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """Return where stamp `after` first differs from `due`; `clause` maps a field to its clause."""
+    """Return the first difference of the logged state `after` from the expected `due`, or None."""
     pairs: list[tuple[Any, ...]] = [
         (
             key_text(each),

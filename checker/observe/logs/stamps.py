@@ -225,7 +225,7 @@ def required_ranges(event: Line, named: Iterable[RangeId | SegmentId], view: Vie
     return ranges
 
 
-def selection_of(
+def select_parts(
     event: Line, before: Frontend, after: Frontend, *between: Frontend
 ) -> StampSelection:
     """Return the ranges, segments and topics that a call's logged states must include."""
@@ -255,7 +255,7 @@ def selection_of(
 
 
 @memoize
-def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
+def segments_by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
     """Group the segments in the metadata by range, each list sorted by id."""
     found: dict[RangeId, list[Listed]] = {}
     for pair in sorted(metadata.segments.items()):
@@ -271,7 +271,7 @@ def required_segments(
     These are the first, the last, those that the call refers to, and their neighbours. If the
     listed segments may overlap, all are returned.
     """
-    listed = by_range(metadata_of(front.view, range_id.topic)).get(range_id, [])
+    listed = segments_by_range(metadata_of(front.view, range_id.topic)).get(range_id, [])
     ids = [each for each, _ in listed]
     if any(
         one.length is None or one.start_offset + max(one.length, 0) > other.start_offset
@@ -364,7 +364,7 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
 
 
 @log_format.with_cache
-def read_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
+def parse_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
     """Parse a field of a range's logged state that is written as a JSON list.
 
     `term` holds the field's name, the range, and the list.
@@ -392,17 +392,17 @@ def read_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
 
 
 @log_format.with_cache
-def read_listing(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
+def parse_view_range(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
     """Parse what a logged view says about one range: its id, its `Range` and its segments."""
     one, block, segments = term
-    listed = dict([read_row(["segments", one, each], name) for each in items(segments, name)])
+    listed = dict([parse_row(["segments", one, each], name) for each in items(segments, name)])
     range_id = log_format.range_id_of(one, f"{name}.range")
-    read = None if block is None else read_row(["block", one, block], name)
+    read = None if block is None else parse_row(["block", one, block], name)
     return range_id, read, tuple(sorted(listed.items()))
 
 
 @log_format.with_cache
-def read_range(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
+def parse_range_stamp(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
     """Parse the logged state of one range. Every part must be present, even if it is null."""
     try:
         one, counter, sequence, head, roll, fence, waits, block, listed = PARTS(fields(term, name))
@@ -411,13 +411,13 @@ def read_range(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
     if type(counter) not in NUMBER or type(sequence) not in NUMBER or type(waits) is not bool:
         said = "counter and sequence are whole numbers or null, and unrecovered is true or false"
         raise terms.MalformedError(f"{name}.ranges: {said}")
-    range_id, block, listed = read_listing([one, block, listed], name)
+    range_id, block, listed = parse_view_range([one, block, listed], name)
     parts = (
         counter,
         sequence,
-        None if head is None else read_row(["head", one, head], name),
-        None if roll is None else read_row(["roll", one, roll], name),
-        None if fence is None else read_row(["fence", one, fence], name),
+        None if head is None else parse_row(["head", one, head], name),
+        None if roll is None else parse_row(["roll", one, roll], name),
+        None if fence is None else parse_row(["fence", one, fence], name),
         waits,
         block,
         listed,
@@ -426,7 +426,7 @@ def read_range(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
 
 
 @log_format.with_cache
-def read_topic(term: terms.Term, name: str) -> tuple[TopicName, TopicStamp]:
+def parse_topic_stamp(term: terms.Term, name: str) -> tuple[TopicName, TopicStamp]:
     """Parse the logged state of one topic."""
     given = fields(term, name)
     return TopicName(text(field(given, "name", name), f"{name}.name")), TopicStamp(
@@ -436,14 +436,14 @@ def read_topic(term: terms.Term, name: str) -> tuple[TopicName, TopicStamp]:
     )
 
 
-def read_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Stamp:
+def parse_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Stamp:
     """Parse a logged state. Ranges and topics that it omits are taken from `before`."""
     given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
     for each in () if given.get("ranges") is None else items(given["ranges"], name):
-        range_id, ranges[range_id] = read_range(each, name)
+        range_id, ranges[range_id] = parse_range_stamp(each, name)
     for each in () if given.get("topics") is None else items(given["topics"], name):
-        topic, topics[topic] = read_topic(each, name)
+        topic, topics[topic] = parse_topic_stamp(each, name)
     journal = given.get("journal")
     if journal is not None and type(journal) is not int:
         raise wrong_value(f"{name}.journal", "a number of commands, or null", journal)

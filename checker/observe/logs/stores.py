@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.calls import recorded_calls
 from malachi_model.checker.model.calls.terms import MalformedError, count, field, whole
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, segment_of
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, parse_segment_id
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
 from malachi_model.checker.support.exits import Exit
@@ -69,7 +69,7 @@ class StoreJudge:
         self.since = first.place.time if first.header.since is None else first.header.since
         """The time from which the log has every event of this store."""
 
-    def lose(self, event: LogEvent) -> None:
+    def note_gap(self, event: LogEvent) -> None:
         """Note that events are missing before this one, so any known copy may have changed."""
         self._unsure = set(self._copies)
         self.since = event.until
@@ -77,9 +77,9 @@ class StoreJudge:
     def judge_event(self, event: LogEvent) -> CopyState | None:
         """Judge a store's event, and return the copy's new state; None after a drop or failure."""
         if event.is_behind_gap:
-            self.lose(event)
+            self.note_gap(event)
         self.last = event
-        segment_id = segment_of(field(event.fields, "segment", ""), "segment")
+        segment_id = parse_segment_id(field(event.fields, "segment", ""), "segment")
         before = self._copies.pop(segment_id, None)
         after = None if event.name == "drop" else copy_after(event, segment_id)
         if after is None:
@@ -97,7 +97,7 @@ class StoreJudge:
         return after
 
     def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
-        """Check that the reference's store can change a copy so; count and report the result."""
+        """Report an event that changes a copy as no correct store can; count the check."""
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
@@ -115,7 +115,7 @@ class StoreJudge:
             violation = LogViolation(
                 event.place, "stores", found.clause, str(found), (before.place,), about
             )
-            self._report.reject(violation)
+            self._report.add_impossible(violation)
 
 
 def store_mismatch(

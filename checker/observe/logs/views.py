@@ -50,7 +50,9 @@ class Views:
                 self._read.popitem(last=False)
             for found in view_mismatches(name, first, one) if first is not one else ():
                 text = f"in the view at index {indexes[vnode]}, {found}, or the other read is wrong"
-                self._report.reject(LogViolation(event.place, "views", "RFR-1", text, (place,)))
+                self._report.add_impossible(
+                    LogViolation(event.place, "views", "RFR-1", text, (place,))
+                )
                 return
 
 

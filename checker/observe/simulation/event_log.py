@@ -179,7 +179,7 @@ def stamp_fields(step: CallRecord, event: Line) -> Line:
         return {}
     effects = zip(step.effects, event.get("effects", ()), strict=False)
     brought = [(term, replace(step.before, view=one.view)) for one, term in effects if one.view]
-    selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
+    selection = stamps.select_parts(event, step.before, step.after, *(one for _, one in brought))
     for term, front in brought:
         term["view"] = stamps.encode_stamp(stamps.stamp_of(front, selection))
     before = stamps.stamp_of(step.before, selection)

@@ -21,7 +21,7 @@ from malachi_model.checker.model.cluster.cluster import TIMEOUT
 from malachi_model.checker.model.cluster.state import POLICIES
 from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
 from malachi_model.checker.observe.logs import logged_calls
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_term
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_json
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.implementations import CallOutput, Crashed, Member
 from malachi_model.checker.observe.simulation.known_failures import CRASH, known_failure_key
@@ -172,7 +172,7 @@ class SimulatedFrontend:
             self.allowed = [made.front]
         elif made.front is not None and before:
             shown = frontend_in_state(before[0], state_of(made.front))
-            self.allowed = logged_calls.guess_variants(
+            self.allowed = logged_calls.variants_with_guesses(
                 shown, {*shown.offsets} - {*before[0].offsets}
             )
             self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
@@ -276,7 +276,7 @@ def args_and_view_log(
 def encode_reply(called: CallRecord) -> Any:  # noqa: ANN401 # a term
     """Encode a call's reply, or its crash, as JSON for an event log."""
     reply = called.reply
-    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_term(called.op, reply)
+    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_json(called.op, reply)
 
 
 class NoEffects(PredictionEffects):

@@ -15,7 +15,7 @@ from pathlib import PurePath
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_format import (
     FRONTEND_KINDS,
     KIND_OF,
@@ -79,14 +79,14 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
         found.text if found else "",
         found.clause if found else "",
         sorted({drawn.numbers[each] for each in others}),
-        list(report.lines(1)),
+        list(report.report_lines(1)),
     )
 
 
 def excerpt_of_text(name: str, text: str) -> Excerpt:
     """Return the excerpt of a log that is given as a string."""
     lines = text.encode().splitlines(keepends=True)
-    return excerpt_of(name, lambda report: events_in(lines, report, name))
+    return excerpt_of(name, lambda report: events_from_lines(lines, report, name))
 
 
 def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
@@ -108,7 +108,7 @@ def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
 
     judge_events(buffering_events(), EventLogJudge(report), WAITING)
     if not recent:
-        raise ExplorerError("; ".join(["this log has no event", *report.notes()[-1:]]))
+        raise ExplorerError("; ".join(["this log has no event", *report.flaw_lines()[-1:]]))
     found = next(iter(report.impossible or report.harm), None)
     if found is None:
         return report, None, next((e for e in reversed(recent) if ranges_of(e, None)), recent[-1])

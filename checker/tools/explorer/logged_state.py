@@ -12,7 +12,7 @@ from malachi_model.checker.model.calls.terms import Term, count
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, Unshown, Withheld
-from malachi_model.checker.observe.logs.stamps import RangeStamp, Stamp, frontend_of, read_stamp
+from malachi_model.checker.observe.logs.stamps import RangeStamp, Stamp, frontend_of, parse_stamp
 from malachi_model.checker.observe.logs.stores import copy_after
 from malachi_model.checker.tools.explorer.picture import Box, ClusterDrawing, Detail
 from malachi_model.checker.tools.explorer.snapshots import DrawnCluster, format_bytes
@@ -58,8 +58,8 @@ def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
 
     The states are empty if the line has none. Raises MalformedError.
     """
-    before = read_stamp(line.get("before", {}), "before")
-    return before, read_stamp(line["after"], "after", before) if "after" in line else before
+    before = parse_stamp(line.get("before", {}), "before")
+    return before, parse_stamp(line["after"], "after", before) if "after" in line else before
 
 
 def latest_segments(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
@@ -122,7 +122,7 @@ class LoggedState:
         if event.place.name == "command" and index > last:  # replicas may repeat an entry
             self._apply_command(line.get("command"), line.get("reply"))
         elif event.place.name == "snapshot" and index >= last:
-            for range_id, one in read_stamp(line.get("state"), "state").ranges.items():
+            for range_id, one in parse_stamp(line.get("state"), "state").ranges.items():
                 if range_id in self.ranges:
                     others = (pair for pair in self._listed.items() if pair[0][0] != range_id)
                     self._listed = dict([*others, *one.segments])
@@ -133,7 +133,7 @@ class LoggedState:
         if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
             return
         listed = self._listed
-        match log_format.command_of(command, "command"):
+        match log_format.parse_command(command, "command"):
             case commands.RegisterSegment(range_id, one, replicas, start):
                 listed[one] = Segment(range_id, replicas, start)
             case commands.SealSegment(one, length) if isinstance(old := listed.get(one), Segment):
@@ -161,7 +161,7 @@ class LoggedState:
     def _update_copy(self, event: LogEvent) -> None:
         """Update a segment's copy from its store's event; forget the oldest beyond a limit."""
         line, node = event.fields, event.place.node
-        segment_id = log_format.segment_of(line.get("segment"), "segment")
+        segment_id = log_format.parse_segment_id(line.get("segment"), "segment")
         if event.place.name == "drop":
             self._copies.setdefault(segment_id, {})[node] = None
         elif said := copy_after(event, segment_id):
@@ -170,7 +170,7 @@ class LoggedState:
             copy.end, copy.latch = said.end, said.end if said.is_fenced else copy.latch
             if event.place.name == "append" and not said.is_fenced:
                 first = said.end - count(line.get("count"), "count")
-                new = enumerate(log_format.records_of(line.get("records", []), "records"), first)
+                new = enumerate(log_format.parse_records(line.get("records", []), "records"), first)
                 copy.first = min(copy.first, first)
                 copy.records = dict([*copy.records.items(), *new][-RECORDS:])
         if len(self._copies) > REMEMBERED + len(self.named):

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
-from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from tests.support.client_histories import Line, consume, page, produce, rec, whole
@@ -22,7 +22,7 @@ SCHEMA = validator("history")
 
 def judged(*lines: Line) -> HistoryVerdict:
     """What comes of events."""
-    return judge(parse_events(enumerate(whole(*lines), 1)))
+    return judge_history(parse_events(enumerate(whole(*lines), 1)))
 
 
 def kinds(*lines: Line) -> list[str]:
@@ -188,7 +188,7 @@ def test_a_last_reading_from_a_strange_cursor_leaves_open_what_was_sent_before(
         *(consume(8, 1, final=True), page(8, 4, *values)),
         *(consume(9, 4, final=True), page(9, 4)),
     )
-    verdict = judge(parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1)))
+    verdict = judge_history(parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1)))
 
     assert [each.value for each in verdict.anomalies] == lost
     assert (verdict.unplaced, verdict.unread) == (1, 1)
@@ -202,7 +202,7 @@ def test_a_last_reading_from_a_strange_cursor_shows_what_was_sent_later(delivery
         *(produce(8, "2"), {"ok": 8}),
         *(consume(9, 2, final=True), page(9, 2)),
     )
-    verdict = judge(parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1)))
+    verdict = judge_history(parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1)))
 
     assert [each.text[:3] for each in verdict.anomalies] == ["'2'"]
 
@@ -365,7 +365,7 @@ def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> N
 def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing() -> None:
     for seed in range(2_000):
         lines, is_lost = SplitTopic(seed).history()
-        verdict = judge(parse_events(iter(enumerate(lines, 1))))
+        verdict = judge_history(parse_events(iter(enumerate(lines, 1))))
 
         assert (bool(verdict.anomalies), verdict.unread) == (is_lost, 0), (seed, lines, verdict)
 
@@ -376,7 +376,9 @@ def test_what_retention_took_is_not_lost_where_readers_are_told(delivery: str) -
     for seed in (*range(500), 2517, 5073):
         cluster = Cluster(seed, shape="duplicates with expiry")
         header, *lines = cluster.history()
-        verdict = judge(parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1)))
+        verdict = judge_history(
+            parse_events(enumerate([{**header, "delivery": delivery}, *lines], 1))
+        )
 
         assert not (cluster.is_sound and verdict.anomalies), (seed, lines)
 

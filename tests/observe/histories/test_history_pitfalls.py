@@ -494,10 +494,10 @@ def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
         source.path.write_text(text)
         assert [each for _, each in edn.read_forms(source)] == edn_format.loads_all(forms)
     source.path.write_text(array)
-    assert [each for _, each in source.values()] == values
+    assert [each for _, each in source.json_values()] == values
     source.path.write_text(array[: random.randrange(3, len(array))])
     with pytest.raises((Cutoff, HistoryError)):
-        list(source.values())
+        list(source.json_values())
 
 
 @pytest.mark.slow_except(every=2)

@@ -15,7 +15,7 @@ from itertools import count, islice
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.observe.live_runner import server_tls
+from malachi_model.checker.commands.observe.live_runner import server_tls_context
 from malachi_model.checker.observe.live import fault_commands
 from malachi_model.checker.observe.live import frames as codec
 from malachi_model.checker.observe.live.appends import ProducerStream
@@ -121,7 +121,7 @@ def test_an_advertised_address_is_mapped_or_refused(capsys, tmp_path):
 @pytest.mark.slow
 def test_tls_is_verified_and_a_client_certificate_logs_in(against, capsys, tmp_path, monkeypatch):
     cert, key = servers.make_certificate(tmp_path)
-    context = server_tls(cert, key)
+    context = server_tls_context(cert, key)
     context.load_verify_locations(cert)
     context.verify_mode = ssl.CERT_REQUIRED
     monkeypatch.setattr(
@@ -188,13 +188,13 @@ def says(*frames, is_endless=False):
         says(),
         says(b"\x15\x03\x03\0\2\2\n"),
         says(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
-        says(codec.with_length(b"\0\0\0\1\0\0\7")),
-        says(codec.with_length(b"\0\0\0\x09\0\0\0")),
+        says(codec.with_length_prefix(b"\0\0\0\1\0\0\7")),
+        says(codec.with_length_prefix(b"\0\0\0\x09\0\0\0")),
         says(b"\xff\xff\xff\xff", is_endless=True),
         says(b"\0\0\xff\xff", is_endless=True),
-        says(codec.error(1, "rate_limit_exceeded")),
-        says(codec.error(0, "connection_limit_exceeded")),
-        says(codec.error(1, f"no\n\x1b[2J{SECRET}" + "x" * 9999)),
+        says(codec.error_frame(1, "rate_limit_exceeded")),
+        says(codec.error_frame(0, "connection_limit_exceeded")),
+        says(codec.error_frame(1, f"no\n\x1b[2J{SECRET}" + "x" * 9999)),
     ],
 )
 def test_a_server_that_cannot_be_tested_gets_one_line(answer, capsys, tmp_path, golden):
@@ -347,7 +347,7 @@ def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatc
     def unreadable(*_):
         raise RequestError("sealed_segment_unreadable")
 
-    monkeypatch.setattr(RunningCluster, "page", unreadable)
+    monkeypatch.setattr(RunningCluster, "read_page", unreadable)
     with demo() as cluster:
         code, out, _ = against(cluster, "--patience", "0.1")
 
@@ -357,14 +357,14 @@ def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatc
 
 @pytest.mark.slow
 def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
-    page, turns = G1Session._page, count()  # noqa: SLF001 - the test changes the server
+    page, turns = G1Session._read_page, count()  # noqa: SLF001 - the test changes the server
 
     def mostly_empty(self, asked, positions, most):
         if next(turns) % 3 and asked["cursor"]:
             return {"records": [], "cursor": asked["cursor"]}
         return page(self, asked, positions, min(most, 40))
 
-    monkeypatch.setattr(G1Session, "_page", mostly_empty)
+    monkeypatch.setattr(G1Session, "_read_page", mostly_empty)
     with demo() as cluster:
         assert against(cluster)[0] == 0
 
@@ -469,7 +469,7 @@ def test_a_seed_gives_one_schedule_in_which_each_fault_has_its_turn():
         [fault_commands.LiveFault(each, None) for each in "abc"], ["n1", "n2"], 10, 5
     )
     first, again, other = (
-        list(islice(fault_commands.schedule(plan, each), 9)) for each in (1, 1, 2)
+        list(islice(fault_commands.schedule_faults(plan, each), 9)) for each in (1, 1, 2)
     )
 
     assert first == again != other
@@ -481,7 +481,7 @@ def test_a_fault_may_have_its_own_nodes_and_times(tmp_path):
     tables = f"[a]\ndo = 'x'\nundo = 'y'\n[b]\ndo = 'x'\nundo = 'y'\n{own}"
     plan = fault_commands.read_plan(fault_file(tmp_path, tables))
 
-    for after, fault, node, lasts in islice(fault_commands.schedule(plan, 1), 20):
+    for after, fault, node, lasts in islice(fault_commands.schedule_faults(plan, 1), 20):
         nodes, *wanted = (["z"], 100, 1000) if fault.name == "b" else (plan.nodes, 0.01, 0.01)
         assert node in nodes
         assert [after, lasts] == pytest.approx(wanted, rel=0.5)

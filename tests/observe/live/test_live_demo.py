@@ -16,8 +16,8 @@ from junitparser import JUnitXml
 from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.live_page import LETTER, SCREENS, fault_labels
@@ -88,7 +88,9 @@ def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(cap
     assert said[0].startswith("likeliest cause: ")
     assert sum(": lost (never delivered): " in each for each in said) == live_report.SHOWN
     assert "header" not in out
-    assert "retention" in str(judge(events(Path(history.removeprefix("history: ")))).notes)
+    assert "retention" in str(
+        judge_history(read_events(Path(history.removeprefix("history: ")))).notes
+    )
 
 
 def test_a_record_cannot_start_a_wrapped_line_with_a_command_of_github():

@@ -66,7 +66,7 @@ def test_bad_frames_are_refused_as_the_real_node_refuses_them():
         assert wire.ask(ApiKey.CREATE_TOPIC, topic="a/b", bits=8) == "invalid_topic_name"
         assert wire.ask(ApiKey.PRODUCE, topic="none", records=[RECORD]) == "no_such_topic"
         assert wire.ask(ApiKey.COMMIT, topic="t", group="g", cursor="nonsense") == "invalid_cursor"
-        wire.write(frames.with_length(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
+        wire.write(frames.with_length_prefix(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
         assert [wire.next(), wire.next(), wire.frame()] == [
             "malformed_request",
             "frame_too_large",

@@ -6,8 +6,8 @@ import orjson
 import pytest
 import tinyhtml5
 
-from malachi_model.checker.observe.histories.history_judge import judge
-from malachi_model.checker.observe.histories.native import FORMAT, events
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import FORMAT, read_events
 from malachi_model.checker.observe.live import live_page, live_report
 from malachi_model.checker.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Diagnosis
 from malachi_model.checker.observe.live.live_run import RunFacts
@@ -48,7 +48,7 @@ class Run:
         """Judge the history as a run of 20 seconds."""
         lines = {"format": FORMAT}, *self._lines, {"footer": {"events": len(self._lines)}}
         self._path.write_bytes(b"".join(orjson.dumps(each) + b"\n" for each in lines))
-        verdict, ran = judge(events(self._path)), RunFacts("t", "G1", ["n1"], 1, 20)
+        verdict, ran = judge_history(read_events(self._path)), RunFacts("t", "G1", ["n1"], 1, 20)
         diagnosis = Diagnosis(self._path, verdict.anomalies)
         return live_report.LiveResult(ran, verdict, diagnosis, self._path, self._path)
 
@@ -94,7 +94,7 @@ def mixed(run):
 
 
 def test_the_report_begins_with_the_cause_and_its_figures_add_up(mixed):
-    first, *others = live_report.lines(mixed)
+    first, *others = live_report.report_lines(mixed)
 
     assert first == (
         "likeliest cause: records that were stored are dropped or hidden later (2 gone after it"
@@ -103,11 +103,11 @@ def test_the_report_begins_with_the_cause_and_its_figures_add_up(mixed):
     assert any(each.startswith("judged: 5 of 7 acknowledged records delivered") for each in others)
     assert "2 acknowledged and not delivered: 1 lost, 1 undecided or in reported skips" in others
     assert "4 lost: 1 never delivered, 1 skipped by a reader, 2 gone after it was read" in others
-    assert live_report.markdown(mixed).splitlines()[2].startswith("- likeliest cause: ")
+    assert live_report.markdown_report(mixed).splitlines()[2].startswith("- likeliest cause: ")
 
 
 def test_the_timeline_marks_each_kind_of_loss_at_its_time(mixed):
-    html = tinyhtml5.parse(live_page.html(mixed), namespace_html_elements=False)
+    html = tinyhtml5.parse(live_page.html_report(mixed), namespace_html_elements=False)
     marks = {
         lane.get("aria-label"): [each.get("x1") for each in lane.findall("{*}line[@class='mark']")]
         for lane in html.findall(".//{*}svg[@class='lane']")
@@ -147,5 +147,5 @@ def test_a_run_that_passes_has_no_cause(run):
     run.read("auditor", "a", final=True)
     result = run.result()
 
-    assert next(live_report.lines(result)) == result.setting
-    assert live_report.content(result)["cause"] is None
+    assert next(live_report.report_lines(result)) == result.setting
+    assert live_report.json_report(result)["cause"] is None

@@ -61,7 +61,7 @@ def read(frame, *, is_request, layout):
     layout = frames.ERROR if code else layout
     fields = frames.decode_payload(layout, payload)
     again = (
-        frames.error(correlation, **fields)
+        frames.error_frame(correlation, **fields)
         if code
         else frames.success_frame(layout, correlation, fields)
     )

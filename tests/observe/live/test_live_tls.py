@@ -8,7 +8,7 @@ from threading import Thread
 
 import pytest
 
-from malachi_model.checker.commands.observe.live_runner import server_tls
+from malachi_model.checker.commands.observe.live_runner import server_tls_context
 from malachi_model.checker.observe.live import frames
 from tests.support.live_clusters import SECRET, demo, live
 
@@ -82,7 +82,7 @@ def test_a_node_s_certificate_gets_the_same_verdict_with_the_defaults_of_any_pyt
         return context
 
     monkeypatch.setattr(ssl, "create_default_context", of_that_python)
-    with demo(tls=server_tls(made / cert, None)) as cluster:
+    with demo(tls=server_tls_context(made / cert, None)) as cluster:
         code, _, err = over_tls(*cluster.addresses, "--ca", ca)
 
     assert (code, err.count("\n")) == ((2, 1) if advice else (0, 0)), err
@@ -91,7 +91,7 @@ def test_a_node_s_certificate_gets_the_same_verdict_with_the_defaults_of_any_pyt
 
 def demanding(made, version):
     """The TLS context of a node that wants a client certificate of the CA `root`."""
-    context = server_tls(made / "node", None)
+    context = server_tls_context(made / "node", None)
     context.load_verify_locations(made / "root")
     context.verify_mode, context.maximum_version = ssl.CERT_REQUIRED, ssl.TLSVersion[version]
     context.verify_flags = FLAGS["3.11"]
@@ -106,7 +106,7 @@ def alerting(context):
         with server.accept()[0] as plain, suppress(OSError):
             with suppress(ssl.SSLError), context.wrap_socket(plain.dup(), server_side=True) as tls:
                 tls.recv(4096)
-                tls.sendall(frames.error(1, "invalid_credentials"))
+                tls.sendall(frames.error_frame(1, "invalid_credentials"))
             while plain.recv(4096):  # a reset could overtake the alert
                 pass
 

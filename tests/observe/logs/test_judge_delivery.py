@@ -74,7 +74,7 @@ def read_whole(offset):
 def verdict(*events, **more):
     """The exit code that `durability` alone gives; the calls need not be those of the reference."""
     report = log(*events, kinds=KINDS, **more)
-    assert "malformed" not in report.flaws, report.notes()
+    assert "malformed" not in report.flaws, report.flaw_lines()
     report.impossible.clear()
     return report.exit(["durability"])
 

@@ -277,7 +277,7 @@ def test_damaged_events_are_told_and_never_crash_the_judge(seed):
 
     report = judged([header, *(damaged(each, random) for each in events)])
 
-    assert any("cannot be read" in line for line in report.lines(1000))
+    assert any("cannot be read" in line for line in report.report_lines(1000))
 
 
 @pytest.mark.slow
@@ -296,9 +296,9 @@ def test_reading_ahead_changes_no_report(seed):
         report = LogReport()
         numbering = Numbering(report)
         batches = [lines[at : at + size] for at in range(0, len(lines), size)]
-        read = numbering.deduplicate(LogFile("log", report, numbering).events(batches))
+        read = numbering.deduplicate(LogFile("log", report, numbering).parse_events(batches))
         judge_events(read, EventLogJudge(report), beyond)
-        return report.content(), list(report.lines(100))
+        return report.as_json(), list(report.report_lines(100))
 
     for beyond in (None, 0):
         assert told(1, beyond) == told(7, beyond) == told(len(lines), beyond)

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.faulty import READS, broker_with_bug, faulty_
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
 from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
-from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport
@@ -77,7 +77,7 @@ DROP = {"event": "drop", "node": "b", "segment": S0}
 def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
     report = judged(thinned(json.loads(correct()), KINDS, has_stamps=has_stamps))
 
-    assert report.exit() == Exit.OK, list(report.lines())
+    assert report.exit() == Exit.OK, list(report.report_lines())
 
 
 @pytest.mark.slow_except(every=4)
@@ -145,9 +145,11 @@ def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothin
 
     report, plain = judged(lines), judged(correct)
 
-    first = report.content()["allowed"][0]
+    first = report.as_json()["allowed"][0]
     assert (first["first"]["line"], first["by"][:19]) == (differing, "the freedom `reads`")
-    assert any(f"log:{differing} " in each and "is allowed" in each for each in report.lines())
+    assert any(
+        f"log:{differing} " in each and "is allowed" in each for each in report.report_lines()
+    )
     assert (report.exit(), plain.variations) == (plain.exit(), {})
 
 
@@ -246,7 +248,7 @@ def test_a_length_that_only_a_stranger_answered_is_undecided(golden):
     report = log(*OPENED, fence(3), fence(2, node="stranger"), SEALED)
 
     assert (report.impossible, report.exit(["lengths"])) == ([], Exit.UNDETERMINED)
-    golden("judge", report.notes()[0])
+    golden("judge", report.flaw_lines()[0])
 
 
 def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():
@@ -262,8 +264,8 @@ def test_a_claim_that_nothing_can_decide_holds_up_no_other():
     events = enumerate([*OPENED, adopted(1), SEALED, fence(3)], 1)
     lines = map(to_json_line, [header, *({"time": at, **each} for at, each in events)])
 
-    for event in events_in(lines, judge.report):
-        judge.take(event)
+    for event in events_from_lines(lines, judge.report):
+        judge.add_event(event)
 
     assert clauses(judge.report) == ["ROL-3"]
 

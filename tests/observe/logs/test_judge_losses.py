@@ -6,7 +6,7 @@ from itertools import islice
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
@@ -110,7 +110,7 @@ def leaving(offset):
 def test_acknowledged_records_are_followed_through_the_log(events, code, golden):
     report = log(*events, kinds=KINDS)
 
-    printed = "\n".join(report.lines())
+    printed = "\n".join(report.report_lines())
     assert report.exit(["durability"]) == code, printed
     golden("judge", printed)
     assert not report.impossible
@@ -135,7 +135,7 @@ def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass(golden):
     report = log(fence(2), append(1, {"ok": 2}, incarnation=2))
 
     assert report.exit(["stores"]) == Exit.UNDETERMINED
-    golden("judge", report.notes()[0])
+    golden("judge", report.flaw_lines()[0])
 
 
 def timed(events, **header):
@@ -149,8 +149,8 @@ def test_a_loss_is_announced_before_the_log_ends(events):
     judge = EventLogJudge(LogReport(announce=lambda word, _: heard.append(word)))
     text = text_of(timed([*OPENED, *events, SEALED | {"index": 4}]))
 
-    for event in events_in(text.splitlines(), judge.report):
-        judge.take(event)
+    for event in events_from_lines(text.splitlines(), judge.report):
+        judge.add_event(event)
 
     assert heard == ["harm"]
 
@@ -179,7 +179,7 @@ def test_what_a_header_promises_and_the_log_lacks_is_no_pass(golden):
     seam = without([header, *events[:20], FOOTER, header, *events[40:], FOOTER], "n")
 
     assert unread.exit(["read"]) == log(*OPENED, kinds=KINDS).exit() == Exit.UNDETERMINED
-    golden("judge", list(unread.lines()), ": read")
+    golden("judge", list(unread.report_lines()), ": read")
     assert {judged(each).exit() for each in (mute, others + thin, seam)} == {Exit.UNDETERMINED}
 
 
@@ -194,7 +194,7 @@ def test_what_an_elixir_logger_writes_around_events_is_no_damage(form):
     lines = [{"until": None, "after": None, **each} for each in lines_of(correct())]
     text, report = b"".join(form % json.dumps(each).encode() for each in lines), LogReport()
 
-    judge_events(events_in(text.splitlines(keepends=True), report), EventLogJudge(report))
+    judge_events(events_from_lines(text.splitlines(keepends=True), report), EventLogJudge(report))
 
     assert (report.exit(), report.events) == (Exit.OK, len(lines) - 2)
 
@@ -229,7 +229,7 @@ def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
     report = log(*begun, fence(8), SEALED | {"index": 10})
 
     assert (report.impossible, report.harm, report.exit(["lengths"])) == ([], [], Exit.UNDETERMINED)
-    golden("judge", report.notes()[0])
+    golden("judge", report.flaw_lines()[0])
 
 
 def test_a_wrong_length_is_decided_in_a_range_that_began_behind_the_gap():
@@ -291,7 +291,7 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
 ):
     report = log(*REFUSED, *behind, kinds=KINDS, is_whole=is_whole)
 
-    printed = "\n".join(report.lines())
+    printed = "\n".join(report.report_lines())
     assert not report.impossible, printed
     assert (bool(report.harm), "may still be registered" in printed) == (is_harm, not is_harm)
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
@@ -311,7 +311,7 @@ def test_a_record_behind_the_seal_is_no_harm_while_a_cut_log_may_lack_the_deleti
 ):
     report = log(*CLOSED, *before, adopted(2), *behind, kinds=KINDS, is_whole=is_whole)
 
-    printed = "\n".join(report.lines())
+    printed = "\n".join(report.report_lines())
     assert (bool(report.harm), "may have replaced" in printed) == (is_harm, not is_harm), printed
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
 
@@ -365,7 +365,7 @@ def test_a_dropped_segment_is_no_harm_while_a_cut_log_may_still_copy_it_back(
 ):
     report = log(*MOVED, *behind, kinds=KINDS, is_whole=is_whole)
 
-    printed = "\n".join(report.lines())
+    printed = "\n".join(report.report_lines())
     assert not report.impossible, printed
     assert (bool(report.harm), "may still copy it" in printed) == (is_harm, not is_harm)
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
@@ -425,7 +425,7 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge(golden):
     report = log(*old, *again, later, kinds=KINDS, is_whole=False)
 
     assert (report.impossible, report.harm) == ([], [])
-    golden("judge", "\n".join(report.lines()))
+    golden("judge", "\n".join(report.report_lines()))
 
 
 @pytest.mark.slow
@@ -450,4 +450,4 @@ def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm
     report = judged(stored(f"no-loss-{seed}")[0])
 
     assert (report.harm, report.impossible) == ([], [])
-    golden("judge", "\n".join(report.lines()))
+    golden("judge", "\n".join(report.report_lines()))

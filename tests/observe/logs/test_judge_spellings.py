@@ -108,7 +108,7 @@ def simulated(seed, faulty):
 def verdict(lines):
     report = judged(lines)
     found = [(each.place.line, each.clause) for each in (*report.impossible, *report.harm)]
-    return report.exit(), found, list(report.shares())
+    return report.exit(), found, list(report.coverage())
 
 
 @pytest.mark.slow_except(every=18)
@@ -128,9 +128,9 @@ def test_a_store_may_be_named_by_its_node_unless_brokers_share_that(golden):
     shared = json.loads(json.dumps(sealing(1, 20)).replace('["b"]', '[["x", "b"], ["y", "b"]]'))
 
     assert verdict(by_node) == verdict(lines)
-    golden("judge", " ".join(judged(by_node).notes()))
+    golden("judge", " ".join(judged(by_node).flaw_lines()))
     assert judged(shared).exit(["commands"]) == Exit.UNDETERMINED
-    golden("judge", " ".join(judged(shared).notes()))
+    golden("judge", " ".join(judged(shared).flaw_lines()))
 
 
 def test_logs_of_running_nodes_are_read_and_a_seal_without_a_fence_is_named(judge, golden):

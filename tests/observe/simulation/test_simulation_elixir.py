@@ -69,8 +69,8 @@ def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
 
     report = judged(lines_of(path))
 
-    assert not report.impossible, list(report.lines())
-    shares = {each.law: each for each in report.shares()}
+    assert not report.impossible, list(report.report_lines())
+    shares = {each.law: each for each in report.coverage()}
     for law in (*RECOMMENDED, "continuity"):
         assert shares[law].judged == shares[law].of > 0, shares[law]
     # The adapter may be ended before its footer, and its runs reuse the same offsets.

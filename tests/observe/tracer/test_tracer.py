@@ -181,7 +181,7 @@ def test_the_log_of_a_correct_node_is_whole_and_possible(
     text = path.read_text()
     report = judged(lines_in(text))
     laws = (*RECOMMENDED, "continuity", "commands", "stores", "answers", "lengths")
-    assert report.exit(laws) == Exit.OK, "\n".join(report.lines())
+    assert report.exit(laws) == Exit.OK, "\n".join(report.report_lines())
     events = Counter((each.get("event"), str(each.get("node"))) for each in lines_in(text))
     assert events["read_consume", f"{node.name}/Malachi.LogBroker"] == 6
     assert events["read_consume", f"{node.name}/readers"] == 6
@@ -220,7 +220,7 @@ def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
     assert tracer.returncode == Exit.OK, said
     assert "private" in text
     report = judged(lines_in(text))
-    assert "ROL-3" in {each.clause for each in report.impossible}, "\n".join(report.lines())
+    assert "ROL-3" in {each.clause for each in report.impossible}, "\n".join(report.report_lines())
 
 
 @pytest.mark.slow

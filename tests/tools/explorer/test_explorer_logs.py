@@ -70,7 +70,7 @@ def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts(g
 def test_a_log_that_is_not_refused_says_how_little_was_judged():
     (side,) = opened(night(3)).sides
 
-    assert (side.verdict, side.violations) == (list(judged(night(3)).lines())[-1], [])
+    assert (side.verdict, side.violations) == (list(judged(night(3)).report_lines())[-1], [])
 
 
 @pytest.mark.slow_except(every=3)

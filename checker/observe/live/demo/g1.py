@@ -62,8 +62,8 @@ class G1Session(sessions.DemoSession):
             positions = self._committed_positions(asked)
 
         def poll() -> tuple[Fields, object]:
-            """Return a page, and its records."""
-            page = self._page(asked, positions, sessions.page_size(asked))
+            """Read a page; return it, and its records for `long_poll` to test for emptiness."""
+            page = self._read_page(asked, positions, sessions.page_size(asked))
             return page, page["records"]
 
         return await self.long_poll(asked["wait_ms"], poll)
@@ -72,11 +72,11 @@ class G1Session(sessions.DemoSession):
         """Return the committed positions of the request's group, by range number."""
         if asked["group"] is None:
             return {}
-        found = self.cluster.committed(self.front, sessions.topic_of(asked), Group(asked["group"]))
+        found = self.cluster.commits_of(self.front, sessions.topic_of(asked), Group(asked["group"]))
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
-    def _page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
-        """Read a page from all active ranges, or join the group and read the member's ranges.
+    def _read_page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
+        """Read a page from each active range; a group member joins, and reads only its own.
 
         The returned cursor keeps the positions of ranges that were split or merged.
         """
@@ -90,7 +90,7 @@ class G1Session(sessions.DemoSession):
         for each in ranges:
             at = positions.get(each.seq)
             cursor = START if at is None else Cursor(at[0], Offset(at[1]))
-            page, _ = self.cluster.page(self.front, each, cursor, most)
+            page, _ = self.cluster.read_page(self.front, each, cursor, most)
             after[each.seq] = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
             records += map(sessions.record_to_wire, page.records)
         return {"records": records, "cursor": encode_cursor(topic, after)}
@@ -108,18 +108,18 @@ class G1Session(sessions.DemoSession):
         return {}
 
     async def _subscribe(self, asked: Fields) -> None:
-        """Start to push pages to the client."""
+        """Give a subscriber its window as credit, and start to push pages to it."""
         self._credit = min(asked["window"] or sessions.DEFAULT_PAGE, sessions.LARGEST_WINDOW)
-        self.start(self._push_pages(asked, self.correlation))
+        self.start_task(self._push_pages(asked, self.correlation))
 
     async def _push_pages(self, asked: Fields, correlation: int) -> None:
-        """Push pages to a subscriber whenever it has credit."""
+        """Push pages to a subscriber while its credit, a number of records, is not used up."""
         positions = self._committed_positions(asked)
         while self._credit is not None:
             await self.wait_while_paused()
             with suppress(RequestError):
                 most = min(sessions.page_size(asked), self._credit)
-                page = self._page(asked, positions, most) if most > 0 else None
+                page = self._read_page(asked, positions, most) if most > 0 else None
                 if page and page["records"]:
                     positions = _require_positions(page)
                     self._credit -= len(page["records"])
@@ -134,7 +134,7 @@ class G1Session(sessions.DemoSession):
 
 
 def _require_positions(fields: Fields) -> dict[int, Position]:
-    """Decode the cursor of a request or a page. Raises RequestError."""
+    """Return the positions in the cursor of a request or a page. Raises RequestError if invalid."""
     positions = decode_cursor(fields["cursor"])
     if positions is None:
         raise RequestError("invalid_cursor")

@@ -73,22 +73,22 @@ class G3Session(DemoSession):
     def handlers(self) -> dict[int, Handler]:
         """Return the handler for each API key."""
         return super().handlers() | {
-            ApiKey.CLUSTER_STATE: self._cluster_state,
-            ApiKey.TOPIC_ROUTES: self._topic_routes,
+            ApiKey.CLUSTER_STATE: self._answer_cluster_state,
+            ApiKey.TOPIC_ROUTES: self._answer_topic_routes,
             ApiKey.OPEN_STREAM: self._open_stream,
             ApiKey.APPEND: self._append,
             ApiKey.CLOSE_STREAM: self._close_stream,
             ApiKey.OPEN_CONSUME: self._open_consume,
-            ApiKey.CONSUME_ACK: self._consume_ack,
+            ApiKey.CONSUME_ACK: self._on_consume_ack,
             ApiKey.FETCH_RANGE: self._fetch_range,
-            ApiKey.JOIN_GROUP: self._join,
+            ApiKey.JOIN_GROUP: self._join_group,
             ApiKey.GROUP_HEARTBEAT: self._heartbeat,
             ApiKey.COMMIT_OFFSETS: self._commit,
         }
 
     # Routes
 
-    async def _cluster_state(self, _: Fields) -> Fields:
+    async def _answer_cluster_state(self, _: Fields) -> Fields:
         """Answer a request for the brokers and their status."""
         brokers = [
             {"id": BROKERS[front], **address._asdict()}
@@ -98,7 +98,7 @@ class G3Session(DemoSession):
         state = {"streams_on": 1, "brokers": brokers, "vnodes": [0]}
         return with_version(ApiKey.CLUSTER_STATE, state)
 
-    async def _topic_routes(self, asked: Fields) -> Fields:
+    async def _answer_topic_routes(self, asked: Fields) -> Fields:
         """Answer a request for a topic's routing table."""
         return self._routing_table(asked)
 
@@ -171,7 +171,7 @@ class G3Session(DemoSession):
         del self._streams[number]
         targets = [
             {"range": each.seq, "seg": self._active_segment(each)}
-            for each in self.cluster.active(range_id.topic)
+            for each in self.cluster.active_ranges(range_id.topic)
             if range_id in (each, *self._listed_range(each).parents)
         ]
         reason = "sealed" if self._listed_range(range_id).state is State.ACTIVE else "retired"
@@ -199,7 +199,7 @@ class G3Session(DemoSession):
         return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
 
     async def _append(self, asked: Fields) -> None:
-        """Check an append's sequence number, and start to produce its batch."""
+        """Start to produce an append's batch, or refuse it; a wrong sequence ends the stream."""
         number, sequence = asked["stream"], asked["sequence"]
         await self._end_if_moved(number)
         if not isinstance(stream := self._streams.get(number), Producer):
@@ -211,14 +211,14 @@ class G3Session(DemoSession):
             return
         records = [sessions.record_from_wire(each["record"]) for each in asked["batch"]]
         answer = asyncio.get_running_loop().create_future()
-        if refusal := next(self._refusals(stream, asked["batch"]), None):
+        if refusal := next(self._refusal_reasons(stream, asked["batch"]), None):
             answer.set_result(refusal)
         else:
             answer = self.cluster.produce(self.front, stream.range_id.topic, records)
         stream.sequence += 1
-        self.start(self._answer_append(number, stream, sequence, answer))
+        self.start_task(self._answer_append(number, stream, sequence, answer))
 
-    def _refusals(self, stream: Producer, batch: list[Fields]) -> Iterator[str]:
+    def _refusal_reasons(self, stream: Producer, batch: list[Fields]) -> Iterator[str]:
         """Yield each reason to refuse a batch on a producer stream."""
         block = self._listed_range(stream.range_id)
         if stream.sequence - stream.answered - len(stream.ended) >= stream.window["appends"]:
@@ -235,7 +235,7 @@ class G3Session(DemoSession):
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
-        """Await an append's result, acknowledge in order, and end the stream if it moved."""
+        """Await an append's result, send the acknowledgement, and end the stream if it moved."""
         stream.ended[sequence], errors = await answer, []
         await self.wait_while_paused()
         while stream.answered in stream.ended:
@@ -279,24 +279,24 @@ class G3Session(DemoSession):
         if start["kind"] == Start.TOKEN:
             return self._cursor_of(range_id, start["token"])
         if start["kind"] == Start.LATEST:
-            end = self.cluster.end_of(self.front, range_id)
+            end = self.cluster.end_offset(self.front, range_id)
             return Cursor(len(self._listed_range(range_id).parents), Offset(end))
         if start["kind"] == Start.COMMIT:
-            found = self.cluster.committed(self.front, range_id.topic, Group(start["group"] or ""))
+            found = self.cluster.commits_of(self.front, range_id.topic, Group(start["group"] or ""))
             if isinstance(cursor := found.get(range_id), Cursor):
                 return cursor
         return BEGINNING
 
     def _read_page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
         """Read a page in the wire format: at most `most` records, and about `most_bytes`."""
-        page, homes = self.cluster.page(self.front, range_id, cursor, most)
+        page, homes = self.cluster.read_page(self.front, range_id, cursor, most)
         sizes = accumulate((len(each.value) for each in page.records), initial=0)
         fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))
         if fitting < len(page.records):
-            page, homes = self.cluster.page(self.front, range_id, cursor, fitting)
+            page, homes = self.cluster.read_page(self.front, range_id, cursor, fitting)
         sources = self._lineage(range_id)
         after = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
-        ends = [self.cluster.end_of(self.front, each) for each in sources[after.source :]]
+        ends = [self.cluster.end_offset(self.front, each) for each in sources[after.source :]]
         entries = [
             {"pos": {"source": sources.index(home), "offset": each.offset}}
             | {"flags": 0, "record": sessions.record_to_wire(each)}
@@ -333,7 +333,7 @@ class G3Session(DemoSession):
         cursor = self._start_cursor(range_id, asked)
         stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
         self._streams[number] = stream
-        self.start(self._push_pages(number, stream, cursor, asked))
+        self.start_task(self._push_pages(number, stream, cursor, asked))
         return {"stream": number, "token": encode_token(range_id.topic, range_id.seq, cursor)}
 
     async def _push_pages(
@@ -357,8 +357,8 @@ class G3Session(DemoSession):
                 stream.unacknowledged.append((cursor, len(page["batch"])))
                 await self._push(stream.correlation, Push.RECORDS, number, page=page)
 
-    async def _consume_ack(self, asked: Fields) -> None:
-        """Handle a consumer's acknowledgement: free its window up to there, and resize it."""
+    async def _on_consume_ack(self, asked: Fields) -> None:
+        """Drop the pages that a consumer acknowledges from its window, and resize the window."""
         if not isinstance(stream := self._streams.get(asked["stream"]), ConsumerStream):
             raise RequestError("unknown_stream")
         reached = Cursor(**asked["pos"])
@@ -367,7 +367,7 @@ class G3Session(DemoSession):
 
     # Groups
 
-    async def _join(self, asked: Fields) -> Fields:
+    async def _join_group(self, asked: Fields) -> Fields:
         """Add a member to its group, and return the ranges that are assigned to it."""
         self.cluster.metadata(sessions.topic_of(asked))
         group, active = self.group_of(asked)
@@ -377,18 +377,18 @@ class G3Session(DemoSession):
     async def _heartbeat(self, asked: Fields) -> Fields:
         """Renew a member's session, and return its ranges. Raises RequestError."""
         group, active = self.group_of(asked)
-        group.assign(active)
+        group.rebalance(active)
         if (asked["member"] or "") not in group.heard:
             raise RequestError("unknown_member")
-        return await self._join(asked)
+        return await self._join_group(asked)
 
     async def _commit(self, asked: Fields) -> Fields:
         """Commit a member's positions, if it holds their ranges. Raises RequestError."""
         group, active = self.group_of(asked)
         member, topic = asked["member"] or "", sessions.topic_of(asked)
         tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}
-        group.assign(active)
-        if refusal := group.refusal(member, asked["generation"], [each.seq for each in tokens]):
+        group.rebalance(active)
+        if refusal := group.why_refused(member, asked["generation"], [each.seq for each in tokens]):
             raise RequestError(refusal)
         positions = {at: self._cursor_of(at, token) for at, token in tokens.items()}
         self.cluster.commit(self.front, topic, Group(asked["group"] or ""), Map(positions))

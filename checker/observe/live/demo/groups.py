@@ -28,19 +28,19 @@ class Membership:
 
     def join(self, member: str, ranges: Sequence[int]) -> list[int]:
         """Add a member or record its heartbeat, and return its ranges."""
-        self.assign(ranges)
+        self.rebalance(ranges)
         if not self.heard:
             self.generation = (self.generation // EPOCH + 1) * EPOCH
         self.heard[member] = monotonic()
-        self.assign(ranges)
+        self.rebalance(ranges)
         return [number for number, (holder, _) in self.holders.items() if holder == member]
 
     def leave(self, member: str, ranges: Sequence[int]) -> None:
-        """Remove a member."""
+        """Remove a member, and distribute the ranges among the remaining ones."""
         self.heard.pop(member, None)
-        self.assign(ranges)
+        self.rebalance(ranges)
 
-    def assign(self, ranges: Sequence[int]) -> None:
+    def rebalance(self, ranges: Sequence[int]) -> None:
         """Evict members whose session has expired, and distribute the ranges among the others."""
         oldest = monotonic() - SESSION_MS / 1000
         self.heard = {member: at for member, at in self.heard.items() if at > oldest}
@@ -51,7 +51,7 @@ class Membership:
             self.generation += 1
             self.holders = {at: kept.get(at, (who, self.generation)) for at, who in dealt.items()}
 
-    def refusal(self, member: str, generation: int, ranges: Sequence[int]) -> str:
+    def why_refused(self, member: str, generation: int, ranges: Sequence[int]) -> str:
         """Return why a member may not commit positions for these ranges; empty if it may."""
         if member not in self.heard:
             return "unknown_member"

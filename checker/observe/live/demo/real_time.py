@@ -90,7 +90,7 @@ class RunningCluster(Cluster):
 
     # Acts
 
-    def do(
+    def start_act(
         self,
         act: Callable[Concatenate[Cluster, Given], None],
         front: str,
@@ -142,13 +142,13 @@ class RunningCluster(Cluster):
             if topics:
                 topic, created = topics[tick % len(topics)]
                 age = self._roll_ms + (self.surroundings.now - created) // 10
-                self.do(rolling.sweep, front, str(age), topic)
-            self.do(rolling.send_fences, front)
-            self.do(producing.release, front)
-            self.do(refreshing.refresh, front)
+                self.start_act(rolling.sweep, front, str(age), topic)
+            self.start_act(rolling.send_fences, front)
+            self.start_act(producing.release, front)
+            self.start_act(refreshing.refresh, front)
             if tick % 4 == 0 and front == min(BROKERS.keys() - self.halted):
-                self.do(coordinating.fail_over, front, None)
-                self.do(coordinating.seal_orphans, front)
+                self.start_act(coordinating.fail_over, front, None)
+                self.start_act(coordinating.seal_orphans, front)
 
     def is_fault_chosen(self, _kind: str) -> bool:
         """Return whether to lose a message: at random while the network fault is on, else not."""
@@ -169,7 +169,7 @@ class RunningCluster(Cluster):
                         request.answer.set_result(request.error)
 
     def count_copies(self) -> None:
-        """Skip the slow count of record copies, which only invariants need; clear `_has_lost`."""
+        """Do not count record copies: that is slow, and only invariant checks need it."""
         self._has_lost = False
 
     def fenced_end(self, _record: Record) -> None:
@@ -184,7 +184,7 @@ class RunningCluster(Cluster):
             raise RequestError("no_such_topic")
         return metadata
 
-    def active(self, topic: TopicName) -> list[RangeId]:
+    def active_ranges(self, topic: TopicName) -> list[RangeId]:
         """Return the ranges of a topic that the control plane lists as active."""
         ranges = vnodes.metadata_of(self.control, topic).ranges.items()
         return sorted(at for at, each in ranges if at.topic == topic and each.state is State.ACTIVE)
@@ -194,8 +194,8 @@ class RunningCluster(Cluster):
         self.switch_to(front)
         return self.rules.active_range_ids(self.front, topic)
 
-    def create(self, front: str, topic: TopicName) -> None:
-        """Create a topic. Raises RequestError."""
+    def create_topic(self, front: str, topic: TopicName) -> None:
+        """Create a topic through the frontend `front`. Raises RequestError if it is refused."""
         self._switch_to(front)
         self.front, reply = self.rules.create_topic(self.front, topic, BITS, self.tell)
         self._created.setdefault(topic, self.surroundings.now)
@@ -210,13 +210,13 @@ class RunningCluster(Cluster):
             self._producing[serial] = request
             numbered.append(replace(each, headers=(*each.headers, (b"", serial))))
         if records:
-            self.do(producing.plan, front, Request(topic, tuple(numbered)))
-            self.do(rolling.send_fences, front)
+            self.start_act(producing.plan, front, Request(topic, tuple(numbered)))
+            self.start_act(rolling.send_fences, front)
         else:
             request.answer.set_result("")
         return request.answer
 
-    def page(
+    def read_page(
         self, front: str, range_id: RangeId, cursor: vocabulary.ConsumeCursor, most: int
     ) -> tuple[vocabulary.Page, list[RangeId]]:
         """Read a page; return it, and the range that each record came from. Raises RequestError."""
@@ -244,7 +244,7 @@ class RunningCluster(Cluster):
             sources[each.headers[-1][1]] = at.range_id
         return reply
 
-    def end_of(self, front: str, range_id: RangeId) -> int:
+    def end_offset(self, front: str, range_id: RangeId) -> int:
         """Switch to a frontend, and return a range's end offset according to its counter."""
         self.switch_to(front)
         return self.front.offsets.get(range_id, 0)
@@ -255,7 +255,7 @@ class RunningCluster(Cluster):
         self.front, reply = self.rules.commit_offset(self.front, group, topic, positions, self.tell)
         self._raise_if_refused(reply)
 
-    def committed(self, front: str, topic: TopicName, group: Group) -> Positions:
+    def commits_of(self, front: str, topic: TopicName, group: Group) -> Positions:
         """Switch to a frontend, and return a group's committed positions in its view."""
         self.switch_to(front)
         return self.rules.committed_offsets(self.front, group, topic)

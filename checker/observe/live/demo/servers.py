@@ -93,9 +93,9 @@ class Demo:
             return
         session = self._session(self.shared, front, writer)
         self._sessions[session] = None
-        session.start(session.serve(reader)).add_done_callback(lambda _: self._drop(session))
+        session.start_task(session.serve(reader)).add_done_callback(lambda _: self._close(session))
 
-    def _drop(self, session: DemoSession) -> None:
+    def _close(self, session: DemoSession) -> None:
         """Close a client's connection, and forget it."""
         self._sessions.pop(session, None)
         session.close()
@@ -103,14 +103,14 @@ class Demo:
     def close_connections(self, front: str | None = None) -> None:
         """Close the client connections of one node, or of all nodes."""
         for each in [each for each in self._sessions if front in {None, each.front}]:
-            self._drop(each)
+            self._close(each)
 
     # Faults
 
-    def plan(self, seconds: float) -> FaultPlan:
+    def fault_plan(self, seconds: float) -> FaultPlan:
         """Return the fault plan for a run of the given duration."""
         faults = (
-            LiveFault("kill", self.kill, self.start),
+            LiveFault("kill", self.kill, self.restart),
             LiveFault("pause", self.pause, self.resume),
             LiveFault("cut-off", self.cut_off, self.resume),
             LiveFault("lose-messages", self.lose_messages, self.resume),
@@ -127,17 +127,17 @@ class Demo:
         return next(front for front, each in addresses if str(each) == variables["NODE"])
 
     async def pause(self, variables: Variables) -> None:
-        """Pause a node."""
+        """Halt the frontend and the storage broker of the node that the variable `NODE` names."""
         front = self._target_frontend(variables)
         self.cluster.halted.add(front)
-        self.cluster.do(coordinating.stop, front, BROKERS[front])
+        self.cluster.start_act(coordinating.stop, front, BROKERS[front])
 
     async def resume(self, variables: Variables) -> None:
         """Resume a paused or cut-off node, and stop the random loss of messages."""
         front = self._target_frontend(variables)
         self.cluster.halted.discard(front)
         self.cluster.is_lossy = False
-        self.cluster.do(coordinating.come_back, front, BROKERS[front])
+        self.cluster.start_act(coordinating.come_back, front, BROKERS[front])
 
     async def kill(self, variables: Variables) -> None:
         """Stop a node, and close its connections."""
@@ -145,16 +145,16 @@ class Demo:
         self._killed.add(self._target_frontend(variables))
         self.close_connections(self._target_frontend(variables))
 
-    async def start(self, variables: Variables) -> None:
+    async def restart(self, variables: Variables) -> None:
         """Restart a node with its disk intact and its memory lost."""
         await self.resume(variables)
-        self.cluster.do(refreshing.restart, self._target_frontend(variables))
+        self.cluster.start_act(refreshing.restart, self._target_frontend(variables))
         self._killed.discard(self._target_frontend(variables))
 
     async def cut_off(self, variables: Variables) -> None:
         """Cut the network between a node and the followers that it replicates to."""
         front = self._target_frontend(variables)
-        self.cluster.do(coordinating.isolate, front, BROKERS[front])
+        self.cluster.start_act(coordinating.isolate, front, BROKERS[front])
 
     async def lose_messages(self, _: Variables) -> None:
         """Make the network lose messages between the nodes at random, until `resume`."""
@@ -168,10 +168,10 @@ class Demo:
     async def merge(self, variables: Variables) -> None:
         """Merge two buddy ranges; a topic's only range is split first. Raises FaultError."""
         topic = TopicName(variables["TOPIC"])
-        if len(active := self.cluster.active(topic)) == 1:
+        if len(active := self.cluster.active_ranges(topic)) == 1:
             await self._split_or_merge(self._target_frontend(variables), tuple(active))
         blocks = self.cluster.metadata(topic).ranges
-        for pair in combinations(self.cluster.active(topic), 2):
+        for pair in combinations(self.cluster.active_ranges(topic), 2):
             if are_buddies(blocks[pair[0]], blocks[pair[1]]):
                 return await self._split_or_merge(self._target_frontend(variables), pair)
         raise FaultError("no two ranges are buddies")
@@ -182,9 +182,9 @@ class Demo:
         An attempt fails if a producer opens a segment in the middle of it.
         """
         for _ in range(RESHAPE_TRIES):
-            self.cluster.do(rolling.next_parent, front, parents, (), False)
+            self.cluster.start_act(rolling.next_parent, front, parents, (), False)
             await asyncio.sleep(RESHAPE_SECONDS)
-            if parents[0] not in self.cluster.active(parents[0].topic):
+            if parents[0] not in self.cluster.active_ranges(parents[0].topic):
                 return
         raise FaultError("the cluster refuses")
 

@@ -60,13 +60,13 @@ class DemoSession:
 
     def handlers(self) -> dict[int, Handler]:
         """Return the handler for each API key."""
-        return {ApiKey.CREATE_TOPIC: self._create, ApiKey.LEAVE_GROUP: self._leave}
+        return {ApiKey.CREATE_TOPIC: self._create_topic, ApiKey.LEAVE_GROUP: self._leave_group}
 
     def refusal_of(self, key: int) -> str:
         """Return why an API key is refused now, or an empty string if it is served."""
         return "" if key in self._handlers else "unknown_api_key"
 
-    def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a background task that is cancelled when the connection closes."""
         task = asyncio.create_task(work)
         self._tasks[task] = None
@@ -103,7 +103,7 @@ class DemoSession:
             while True:
                 size = int.from_bytes(await reader.readexactly(frames.LENGTH.size))
                 if size > FRAME_BYTES:
-                    await self.send(frames.error(0, "frame_too_large"))
+                    await self.send(frames.error_frame(0, "frame_too_large"))
                     return
                 body = await reader.readexactly(size)
                 await self.wait_while_paused()
@@ -118,14 +118,14 @@ class DemoSession:
         try:
             key, self.correlation, payload = frames.split_frame(frames.REQUEST, body)
             if refusal := self._refusal(key):
-                return frames.error(self.correlation, refusal)
+                return frames.error_frame(self.correlation, refusal)
             asked, answered = frames.LAYOUTS[key]
             handler = self._handlers.get(key, self._log_in)
             answer = await handler(frames.decode_payload(asked, payload))
         except FrameError:
-            return frames.error(self.correlation, "malformed_request")
+            return frames.error_frame(self.correlation, "malformed_request")
         except RequestError as error:
-            return frames.error(self.correlation, str(error))
+            return frames.error_frame(self.correlation, str(error))
         return None if answer is None else frames.success_frame(answered, self.correlation, answer)
 
     def _refusal(self, key: int) -> str:
@@ -142,12 +142,12 @@ class DemoSession:
         self._handlers = self.handlers()
         return {"token": token_urlsafe()}
 
-    async def _create(self, asked: Fields) -> Fields:
+    async def _create_topic(self, asked: Fields) -> Fields:
         """Create the topic that a request names."""
-        self.cluster.create(self.front, topic_of(asked))
+        self.cluster.create_topic(self.front, topic_of(asked))
         return {}
 
-    async def _leave(self, asked: Fields) -> Fields:
+    async def _leave_group(self, asked: Fields) -> Fields:
         """Remove a member from its consumer group."""
         group, active = self.group_of(asked)
         group.leave(asked["member"] or "", active)
@@ -156,11 +156,11 @@ class DemoSession:
     def group_of(self, asked: Fields) -> tuple[Membership, list[int]]:
         """Return the group that a request names, and the active ranges of its topic."""
         topic = topic_of(asked)
-        active: list[int] = [each.seq for each in self.cluster.active(topic)]
+        active: list[int] = [each.seq for each in self.cluster.active_ranges(topic)]
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Call `look`, which returns (result, records), until it has records or time is up."""
+        """Repeat `look`, which gives (page, records), until records come; return the last page."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
