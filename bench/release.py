@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from bench.checkouts import COMMAND, ROOT, Checkout
 from bench.peers.measuring import Run, run
 from bench.race import machine
-from malachi_model.checker.support.checkouts import holds_sources
+from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.support.exits import Exit
 
 LIMIT = 3_600
@@ -130,7 +130,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=ROWS, default=ROWS, help="some of the rows")
     parser.add_argument("--runs", type=int, default=3, help="the median counts (3)")
     given = parser.parse_args()
-    if not holds_sources(given.release):
+    if not has_sources(given.release):
         parser.error(f"{given.release} is no checkout: make one with `git worktree add`")
     print(f"{machine()}\n\n{HEADING}", flush=True)
     with TemporaryDirectory() as folder:

@@ -70,7 +70,7 @@ class RegionTables(tables.Tables):
         with deciding(SPELLING):
             super().__init__(model)
 
-    def successors(self) -> tables.Successors[Any]:
+    def new_step_cache(self) -> tables.Successors[Any]:
         """Return a new, empty cache of the steps' outcomes."""
         return tables.Successors(self.step_reads, self.step_writes, self.explore_step)
 
@@ -230,7 +230,7 @@ class RegionSearch(breadth_first.Search):
         super().stop_out_of_memory()
         self.known.clear()
 
-    def is_broken(self) -> bool:
+    def check_last_layer(self) -> bool:
         """Record violations and goals in the deepest states; return whether an invariant broke."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
@@ -252,7 +252,7 @@ class RegionSearch(breadth_first.Search):
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
         """Add each successor of the state `ordinal` that is not covered by a known state."""
         row, inside = self.rows[ordinal], self.inside[ordinal]
-        entries: Entries = self.successors.entries(row, inherited, origin)
+        entries: Entries = self.successors.outcomes_in(row, inherited, origin)
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
         for step, changes, breaches, raised in filter(None, entries):
             if breaches or raised:
@@ -316,7 +316,7 @@ class RegionSearch(breadth_first.Search):
         elif self.found is not None and self.found.breach is not None:
             step, number = self.found.breach.step, self.found.breach.number
             self.tables.breaches.append(tables.StepViolation(step, (), number, self.found.law))
-        report = evaluation.report_of(
+        report = evaluation.finish_and_report(
             self.tables,
             self.judges,
             evaluation.SearchSize(len(self.rows), self.transitions, self.depth),
@@ -353,7 +353,7 @@ def concrete_trace(
 
 def moves_of(search: RegionSearch, found: Witness) -> Iterator[tables.Choice]:
     """Yield each step on the path to a violation, with the index of the outcome taken."""
-    for before, after in pairwise(search.ordinals_to(found.ordinal)):
+    for before, after in pairwise(search.path_indices(found.ordinal)):
         yield _move_between(search, before, after)
     if found.breach is not None:
         yield found.breach.step, found.breach.number
@@ -362,7 +362,7 @@ def moves_of(search: RegionSearch, found: Witness) -> Iterator[tables.Choice]:
 def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choice:
     """Return the step and outcome number that lead from state `before` to state `after`."""
     row, inside = search.rows[before], search.inside[before]
-    entries: Entries = search.successors.entries(row, *search.successors.nothing)
+    entries: Entries = search.successors.outcomes_in(row, *search.successors.nothing)
     for entry in filter(None, entries):
         numbers: dict[int, int] = {}
         for region, ids in entry.changes:

@@ -158,6 +158,7 @@ class CallAuditor:
     def _check_unmodified(
         self, who: str, names: Sequence[str], arguments: Sequence[object], twins: Sequence[object]
     ) -> None:
+        """Record an error for each argument that no longer equals its copy in `twins`."""
         for name, value, twin in zip(names, arguments, twins, strict=True):
             if value != twin:
                 text = f"{who} changes the value of {name} that it is given"
@@ -218,8 +219,8 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def snapshot(value: object) -> bytes:
-    """Return a snapshot of a mutable object as bytes, to compare with a later snapshot."""
+def snapshot_bytes(value: object) -> bytes:
+    """Return an object's pickle, or else its `repr`, so that a later change can be detected."""
     try:
         with warnings.catch_warnings(action="ignore"):
             return pickle.dumps(value)
@@ -229,10 +230,10 @@ def snapshot(value: object) -> bytes:
 
 def _reachable_functions(rule: object) -> list[object]:
     """Return a rule and all functions of the same package that it can call."""
-    package, found, waiting = _package_of(rule), [rule], [rule]
+    package, found, waiting = _top_package_name(rule), [rule], [rule]
     while waiting:
         for _, value in _referenced_objects(waiting.pop()):
-            is_near = _is_function_or_module(value) and _package_of(value) == package
+            is_near = _is_function_or_module(value) and _top_package_name(value) == package
             if is_near and not any(value is each for each in found):
                 found.append(value)
                 waiting.append(value)
@@ -256,6 +257,7 @@ def _referenced_objects(each: object) -> Iterator[tuple[str, object]]:
 
 
 def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]:
+    """Yield (name, object) for a function's closure cells, defaults and used globals."""
     code = function.__code__
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         try:
@@ -285,7 +287,7 @@ def _is_cache(value: object) -> bool:
     return hasattr(value, "__wrapped__") and hasattr(value, "cache_clear")
 
 
-def _package_of(value: object) -> str:
+def _top_package_name(value: object) -> str:
     while isinstance(value, partial):
         value = value.func
     name = str(getattr(value, "__module__", None))
@@ -306,7 +308,7 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
     chooses the order in which all calls are repeated.
     """
     complaints = AuditErrors()
-    for who, text in contract.flaws_of(model):
+    for who, text in contract.declaration_errors(model):
         complaints.add("names", who, text)
     if complaints.all():
         return complaints.all()
@@ -320,12 +322,13 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
 
 
 def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: int) -> None:
+    """Audit the first states, repeat the calls shuffled, and report hidden state that changed."""
     watched = _check_and_snapshot(model, complaints)
     walk = _AuditWalk(model, complaints)
     walk.run(max_states)
     walk.questions.repeat_calls(seed, MAX_ASKED_AGAIN)
     for who, holding, before in watched:
-        if snapshot(holding.value) != before:
+        if snapshot_bytes(holding.value) != before:
             text = f"{who} can reach {holding.name}, which changes while rules run"
             complaints.add("undeclared read", who, text)
 
@@ -333,17 +336,17 @@ def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: 
 def _check_and_snapshot(
     model: Model, complaints: AuditErrors
 ) -> list[tuple[str, HeldObject, bytes]]:
-    """Report assignments to outer variables; return snapshots of reachable mutable objects."""
+    """Record each model function that assigns outer variables; snapshot the mutables it reaches."""
     found = []
-    for who, function in _model_functions(model):
+    for who, function in _labelled_functions(model):
         for name in assigned_outer_names(function):
             text = f"{who} assigns to {name}, which lies outside of it"
             complaints.add("undeclared write", who, text)
-        found += [(who, held, snapshot(held.value)) for held in mutable_objects(function)]
+        found += [(who, held, snapshot_bytes(held.value)) for held in mutable_objects(function)]
     return found
 
 
-def _model_functions(model: Model) -> Iterator[tuple[str, object]]:
+def _labelled_functions(model: Model) -> Iterator[tuple[str, object]]:
     yield from ((f"step {step.name}", step.rule) for step in model.steps)
     for step in model.steps:
         if step.guard is not None:
@@ -402,6 +405,7 @@ class _AuditWalk:
                 self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
 
     def _audited_successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
+        """Yield the successors of a state (value ids by variable), auditing each new rule call."""
         for step, laws in self._step_laws:
             read = tuple(numbers[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read))

@@ -9,7 +9,7 @@ reads: see `tables`.
 from array import array
 from dataclasses import replace
 
-from malachi_model.checker.search.evaluation import Evaluation, SearchSize, report_of
+from malachi_model.checker.search.evaluation import Evaluation, SearchSize, finish_and_report
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     STATES_BETWEEN_LOOKS,
@@ -44,7 +44,7 @@ class Search:
         """For each depth, the index in `rows` of the first state at that depth."""
         self.breach: tuple[int, StepViolation] | None = None
         self.stopped_by: str | None = None
-        self.successors = self.tables.successors()
+        self.successors = self.tables.new_step_cache()
         self._origins = [self.successors.nothing]
         """For each of the deepest states: the outcomes in its parent, and the step from there.
 
@@ -71,7 +71,8 @@ class Search:
         self._origins.clear()
 
     def _search_layers(self, most: int | None) -> bool:
-        while not self.is_broken():
+        """Do the work of `run`, without handling MemoryError; return whether it is over."""
+        while not self.check_last_layer():
             layer_end = len(self.rows)
             if self.layers[-1] == layer_end or not self._expand_layer(layer_end):
                 return True
@@ -80,7 +81,7 @@ class Search:
                 return False
         return True
 
-    def is_broken(self) -> bool:
+    def check_last_layer(self) -> bool:
         """Check the invariants on the deepest states, and return whether any has failed so far."""
         return self.judges.check_states(self.rows, self.layers[-1]) or self.breach is not None
 
@@ -102,8 +103,8 @@ class Search:
         return True
 
     def _step_outcomes(self, ordinal: int, inherited: Entries, origin: int) -> Entries:
-        """Return each step's outcomes in a state, and record the first failed step invariant."""
-        entries = self.successors.entries(self.rows[ordinal], inherited, origin)
+        """Return each step's outcomes in state number `ordinal`; note a broken step invariant."""
+        entries = self.successors.outcomes_in(self.rows[ordinal], inherited, origin)
         if self.breach is None and self.tables.breaches:
             self.breach = ordinal, self.tables.breaches[0]
         return entries
@@ -140,7 +141,7 @@ class Search:
             )
         )
 
-    def trace(self) -> Trace | None:
+    def counterexample(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         model = self.tables.model
         found = min(
@@ -163,22 +164,22 @@ class Search:
 
     def report(self) -> Report:
         """Build the report of this search."""
-        report = report_of(
+        report = finish_and_report(
             self.tables,
             self.judges,
             SearchSize(len(self.rows), self.transitions, self.depth, self.layers),
             engine=self.engine,
             seconds=self.limits.seconds(),
             stopped_by=self.stopped_by,
-            trace=self.trace(),
+            trace=self.counterexample(),
         )
         return replace(report, is_reduced=self.is_reduced)
 
     def path_to(self, ordinal: int) -> list[Row]:
         """Return the states on the path by which the search first reached state `ordinal`."""
-        return [self.rows[each] for each in self.ordinals_to(ordinal)]
+        return [self.rows[each] for each in self.path_indices(ordinal)]
 
-    def ordinals_to(self, ordinal: int) -> list[int]:
+    def path_indices(self, ordinal: int) -> list[int]:
         """Return the indices of the states on the path from the initial state to a state."""
         way = []
         while ordinal >= 0:

@@ -64,7 +64,7 @@ def write_file(name: str, text: str) -> None:
     path = cache_folder() / name
     path.parent.mkdir(parents=True, exist_ok=True)
     if path.parent == cache_folder():  # the folder of verdicts is large, and is pruned by age
-        remove_stale(path.parent)
+        remove_abandoned_files(path.parent)
     number, part = mkstemp(PART, f"{path.stem}-", path.parent)
     try:
         with os.fdopen(number, "w", encoding="utf-8") as file:
@@ -84,7 +84,7 @@ def why_not_cached(error: OSError) -> str:
     return f"{cache_folder()}: {error.strerror}; name another folder by {FOLDER_VARIABLE}"
 
 
-def remove_stale(folder: Path) -> None:
+def remove_abandoned_files(folder: Path) -> None:
     """Remove the partly written cache files that killed processes left behind."""
     for part in folder.glob(f"*{PART}"):
         with suppress(OSError):

@@ -175,8 +175,8 @@ class Keeper:
         """Note the checkpoint that the search resumed from, so that later ones extend its files."""
         self._state = state
 
-    def keep(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
-        """Write a checkpoint at `place`. Raises OSError on failure; the last one stays valid."""
+    def write_checkpoint(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
+        """Write a checkpoint of the search. Raises OSError; the last one then stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
         if old is None:
@@ -225,7 +225,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
 
 
 def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
-    """Replace a file's bytes from `start` on, and fsync; return the CRC `check`, extended."""
+    """Write `data` at byte `start`, cut off the rest, and fsync; return the updated CRC `check`."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()

@@ -39,12 +39,12 @@ def check_contract(model: Model) -> None:
 
     No rule or invariant is run.
     """
-    fault = next(flaws_of(model), None)
+    fault = next(declaration_errors(model), None)
     if fault is not None:
         raise ModelError(fault.text)
 
 
-def flaws_of(model: Model) -> Iterator[ModelFlaw]:
+def declaration_errors(model: Model) -> Iterator[ModelFlaw]:
     """Yield each error in a model's declarations, such as an unknown or duplicate name."""
     if not model.initial:
         yield ModelFlaw(model.name, f"{model.name}: the initial state has no parts")
@@ -170,7 +170,7 @@ def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
     kind: type = type(value)
     if kind in ATOMS or id(value) in constant:
         return None
-    why = _why_kind_is_mutable(kind)
+    why = _why_type_is_mutable(kind)
     if why is not None and not _is_module_level(value):
         return why
     if value != value:  # noqa: PLR0124 - a value that is not equal to itself is the point
@@ -183,11 +183,11 @@ def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
 
 
 @cache
-def _why_kind_is_mutable(kind: type) -> str | None:
+def _why_type_is_mutable(kind: type) -> str | None:
     name = kind.__name__
     if issubclass(kind, CHANGEABLE) or (issubclass(kind, Mapping) and not _hashes_by_content(kind)):
         return f"a {name} can change"
-    if is_dataclass(kind) and not _is_frozen(kind):
+    if is_dataclass(kind) and not _is_frozen_dataclass(kind):
         return f"{name} is a dataclass that is not frozen"
     if not issubclass(kind, Enum | type) and kind.__hash__ is object.__hash__:
         return f"a {name} is equal only to itself"
@@ -224,7 +224,7 @@ def _copier_for(kind: Any) -> Callable[[Any], object]:  # noqa: ANN401 - any cla
     if kind is str:
         return "".join
     is_atom = kind in ATOMS or issubclass(kind, Enum | FunctionType)
-    return (lambda value: value) if is_atom else _deepcopy
+    return (lambda value: value) if is_atom else _deepcopy_if_possible
 
 
 @cache
@@ -232,7 +232,7 @@ def _field_names(kind: type) -> tuple[str, ...]:
     return tuple(each.name for each in fields(kind)) if is_dataclass(kind) else ()
 
 
-def _deepcopy(value: object) -> object:
+def _deepcopy_if_possible(value: object) -> object:
     try:
         return copy.deepcopy(value)
     except Exception:  # noqa: BLE001 - any type may refuse to be copied, in its own way
@@ -260,7 +260,7 @@ def _hashes_by_content(kind: type) -> bool:
     return cast("object", kind.__hash__) not in {None, object.__hash__}
 
 
-def _is_frozen(value: object) -> bool:
+def _is_frozen_dataclass(value: object) -> bool:
     parameters = getattr(value, "__dataclass_params__", None)
     return bool(parameters is not None and parameters.frozen)
 

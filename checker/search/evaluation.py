@@ -52,7 +52,7 @@ class Property:
     def __post_init__(self) -> None:
         self.getter = key_getter(self.parts)
 
-    def answer(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
+    def evaluate_new(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
         """Evaluate the predicate on the states in `layer`, skipping inputs that it already saw.
 
         Returns pairs of the value ids and the result.
@@ -64,12 +64,12 @@ class Property:
             (ids, self.ask(ids)) for ids in sorted(ids_of(key, len(self.parts)) for key in fresh)
         ]
 
-    def count(self, layer: Sequence[Row]) -> int:
+    def count_satisfying(self, layer: Sequence[Row]) -> int:
         """Evaluate the predicate on new inputs; return how many states of `layer` satisfy it."""
-        self.met |= {key_of(ids) for ids, said in self.answer(layer) if said}
+        self.met |= {key_of(ids) for ids, said in self.evaluate_new(layer) if said}
         return sum(map(self.met.__contains__, map(self.getter, layer))) if self.met else 0
 
-    def read(self, row: Row) -> Row:
+    def inputs_in(self, row: Row) -> Row:
         """Return the predicate's inputs in a state: the value ids of the variables it reads."""
         return ids_of(self.getter(row), len(self.parts))
 
@@ -102,14 +102,15 @@ class Evaluation:
         laws = enumerate(model.laws)
         asked = [(place, each) for place, law in laws for each in _split_per_variable(law)]
         self.laws = [
-            Property(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
+            Property(tables.positions_of(law.reads), partial(tables.check_state, law))
+            for _, law in asked
         ]
         self.goals = [
-            Property(tables.positions_of(goal.reads), partial(tables.reached, goal))
+            Property(tables.positions_of(goal.reads), partial(tables.is_reached, goal))
             for goal in model.goals
         ]
         self.goals += [
-            Property(tables.positions_of(limit.reads), partial(tables.hits, limit))
+            Property(tables.positions_of(limit.reads), partial(tables.is_limit_hit, limit))
             for limit in model.limits
         ]
         self.law_places = [place for place, _ in asked]
@@ -142,8 +143,8 @@ class Evaluation:
         number = place - self._first_limit
         self.reached |= {place} if number < 0 else self._beside[number]
 
-    def begin_layer(self) -> None:
-        """Stop counting the states of goals that needed more than `MOST_ASKED` evaluations."""
+    def stop_costly_counts(self) -> None:
+        """Stop counting the states of each goal that was evaluated over `MOST_ASKED` times."""
         for place, goal in enumerate(self.goals[: self._first_limit]):
             self.is_counted[place] &= goal.kinds <= MOST_ASKED
 
@@ -156,9 +157,10 @@ class Evaluation:
         ]
 
     def _is_counting(self, question: int) -> bool:
+        """Return whether this predicate is a goal whose states are still being counted."""
         return self.counts_states and question < self._first_limit and self.is_counted[question]
 
-    def count(self, tallied: Callable[[int], int]) -> None:
+    def add_counts(self, tallied: Callable[[int], int]) -> None:
         """Add newly found states to each goal's count of the states that reach it.
 
         `tallied(goal)` returns how many there are. Goals that are no longer counted are skipped.
@@ -170,13 +172,13 @@ class Evaluation:
         """Return how many states reach a goal (None if not counted), and whether that is exact."""
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
-    def cases(self, law: int) -> int | None:
+    def case_count(self, law: int) -> int | None:
         """Return on how many combinations of values an invariant was evaluated; None if unknown."""
         pairs = zip(self.law_places, self.laws, strict=True)
         kinds = sum(question.kinds for place, question in pairs if place == law)
         return kinds if self.counts_states else None
 
-    def is_hit(self, bound: str) -> bool:
+    def is_bound_hit(self, bound: str) -> bool:
         """Return whether the named bound of the model prevented a step in some state."""
         limits = self.tables.model.limits
         return any(
@@ -188,21 +190,21 @@ class Evaluation:
         """Check the states from `start` on, and return whether any invariant is broken."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
-            bad = {ids for ids, holds in law.answer(layer) if not holds}
+            bad = {ids for ids, holds in law.evaluate_new(layer) if not holds}
             if bad:
-                first = next(index for index, row in enumerate(layer) if law.read(row) in bad)
+                first = next(index for index, row in enumerate(layer) if law.inputs_in(row) in bad)
                 self.violations[place] = min(
                     start + first, self.violations.get(place, start + first)
                 )
-        self.begin_layer()
+        self.stop_costly_counts()
         for question in self.open_goals():
             if self._is_counting(question):
-                states = self.goals[question].count(layer)
+                states = self.goals[question].count_satisfying(layer)
                 self.counts[question] += states
                 self.reached |= {question} if states else set()
             # A question before this one may have reached the same goal.
             elif self.goal_places[question] not in self.reached and any(
-                said for _, said in self.goals[question].answer(layer)
+                said for _, said in self.goals[question].evaluate_new(layer)
             ):
                 self.mark_reached(question)
         return bool(self.violations)
@@ -225,7 +227,7 @@ class SearchSize:
         return tuple(end - start for start, end in spans if end > start)
 
 
-def report_of(
+def finish_and_report(
     tables: Tables,
     judges: Evaluation,
     tally: SearchSize,
@@ -307,7 +309,7 @@ def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[Bo
     def hit_status(bound: str) -> Felt:
         if bound not in limited:
             return "always"
-        if judges.is_hit(bound):
+        if judges.is_bound_hit(bound):
             return "hit"
         return "not hit" if whole else "unknown"
 
@@ -318,7 +320,9 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
     model = tables.model
     broken_steps = {breach.law for breach in tables.breaches}
     laws = [
-        _invariant_report(law, judges.cases(place), broken=place in judges.violations, whole=whole)
+        _invariant_report(
+            law, judges.case_count(place), broken=place in judges.violations, whole=whole
+        )
         for place, law in enumerate(model.laws)
     ]
     laws += [

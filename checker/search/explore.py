@@ -18,7 +18,7 @@ from malachi_model.checker.search.checkpoints import (
     read_checkpoint,
     read_rows,
 )
-from malachi_model.checker.search.evaluation import SearchSize, report_of
+from malachi_model.checker.search.evaluation import SearchSize, finish_and_report
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     Limits,
@@ -116,7 +116,7 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
             raise CheckpointError(_other_rules_text(model, options))
         return begun.report()
     try:
-        run = _take_over(begun, options, state)
+        run = _try_compiling(begun, options, state)
         if run is not None:
             return _run_compiled(run, begun, options, most or 0, state)
         begun.run()
@@ -180,26 +180,26 @@ def _run_compiled(
     run: "Compiled", begun: Search, options: Options, most: int, state: Checkpoint | None
 ) -> Report:
     """Run the compiled search to its end, resuming from `state` if given; return its report."""
-    from malachi_model.checker.search.compiled.search import trace_of  # noqa: PLC0415 - large worlds only
+    from malachi_model.checker.search.compiled.search import counterexample_of  # noqa: PLC0415 - large worlds only
 
     try:
         _resume(run, options, most, state)
         run.run(goes_on=state is not None)
-        report = report_of(
+        report = finish_and_report(
             run.tables,
             run.judges,
             SearchSize(run.states, run.transitions, run.depth, [sum(each) for each in run.bounds]),
             engine=run.engine,
             seconds=run.limits.seconds(),
             stopped_by=run.stopped_by,
-            trace=trace_of(run),
+            trace=counterexample_of(run),
         )
         return replace(report, is_reduced=begun.is_reduced)
     finally:
         run.close()
 
 
-def _take_over(begun: Search, options: Options, state: Checkpoint | None) -> "Compiled | None":
+def _try_compiling(begun: Search, options: Options, state: Checkpoint | None) -> "Compiled | None":
     """Return a compiled search that continues the Python search `begun`.
 
     Returns None if the search must stay in plain Python.

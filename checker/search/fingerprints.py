@@ -135,7 +135,7 @@ class Fingerprints:
             self.rest = self._hash_reachable(root)
         self._watched = ()
 
-    def of(self, value: object) -> str:
+    def hash_of(self, value: object) -> str:
         """Return a hash of `value`, the root value, and all that they can reach.
 
         It does not depend on earlier calls.
@@ -240,6 +240,7 @@ class Fingerprints:
         return text
 
     def _describe_members(self, value: object) -> str:
+        """Return a string that identifies a value by its type and members; hashed if long."""
         held = self._members(value)
         members = [repr(each) if type(each) in ATOMS else self._describe(each) for each in held]
         text = f"{type(value).__name__}({','.join(members)})"
@@ -305,6 +306,7 @@ class Fingerprints:
                 return members
 
     def _object_members(self, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
+        """Return the components that identify a set, an enum, a mapping or another object."""
         kind = type(value)
         if kind is set:
             return sorted(map(self._describe, value))
@@ -330,6 +332,7 @@ class Fingerprints:
                 return kind, getattr(value, "__dict__", None), *parts
 
     def _cached_function_members(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
+        """Return what identifies a memoised function: its result if it takes no arguments."""
         function = memo.__wrapped__
         if _has_no_parameters(function) and memo.cache_info().maxsize != 0:
             return "returns", memo()
@@ -338,6 +341,7 @@ class Fingerprints:
         return type(memo), function
 
     def _function_members(self, function: FunctionType) -> Iterator[object]:
+        """Yield what identifies a function (code, defaults, closure); queue its globals."""
         home, code = function.__globals__.get("__name__", ""), function.__code__
         annotations = function.__annotations__
         if home.startswith(PROJECT):
@@ -378,6 +382,7 @@ class Fingerprints:
                     self._follow_import("." * level.argval + step.argval, name)
 
     def _follow_import(self, module: str, name: str) -> None:
+        """Queue an imported name for hashing; raise UnknownValueError if that is unsafe."""
         if not module.startswith(PROJECT):
             self._require_pure_library(module, name)
         elif module in sys.modules and name in vars(sys.modules[module]):

@@ -155,7 +155,7 @@ def reachable_graph(
     labels = _EdgeLabels(recorded)
     ends = [*recorded.layers[1:], len(recorded.rows)]
     nodes = [
-        GraphNode(show(recorded.parts(state)), depth)
+        GraphNode(show(recorded.variables_of(state)), depth)
         for depth, (first, end) in enumerate(zip(recorded.layers, ends, strict=True))
         for state in range(first, end)
     ]
@@ -239,6 +239,7 @@ def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = Fa
 
 
 def _number_distinct(seen: Iterable[Hashable]) -> list[int]:
+    """Return a number for each value, such that equal values get the same number."""
     numbers: dict[Hashable, int] = {}
     return [numbers.setdefault(each, len(numbers)) for each in seen]
 

@@ -50,7 +50,7 @@ class PathTree(NamedTuple):
     It is BEGINS for a start state, and NEVER for a state that no path reaches.
     """
 
-    def region(self) -> bytearray:
+    def reached_flags(self) -> bytearray:
         """Return a flag (0 or 1) for each state: whether a path from a start state reaches it."""
         return bytearray((self.edge != NEVER).tobytes())
 
@@ -66,7 +66,7 @@ class EdgeArrays:
         self.is_move = self.sources != self.targets
         """For each edge, whether it changes the state."""
 
-    def can_reach(self, goals: bytearray) -> bytearray:
+    def reach_flags(self, goals: bytearray) -> bytearray:
         """Return a flag (0 or 1) for each state: whether a goal state is reachable from it."""
         order = np.argsort(self.targets, kind="stable")
         first = np.searchsorted(self.targets[order], np.arange(self.states + 1))
@@ -118,6 +118,7 @@ class EdgeArrays:
         return found
 
     def _trim_acyclic(self, inside: Marks) -> Marks:
+        """Return `inside` without the states that quick passes show to lie on no cycle."""
         core = inside.copy()
         edges = np.flatnonzero(self.is_move & core[self.sources] & core[self.targets])
         for _ in range(MOST_ROUNDS):
@@ -132,7 +133,9 @@ class EdgeArrays:
             edges = left
         return core
 
-    def fair(self, component: Numbers, steps: "array[int]", fair_steps: frozenset[int]) -> Marks:
+    def fair_flags(
+        self, component: Numbers, steps: "array[int]", fair_steps: frozenset[int]
+    ) -> Marks:
         """Return for each strongly connected component whether a fair run can stay in it.
 
         It can if each weakly fair step is taken inside the component, or is disabled in one of its
@@ -212,8 +215,10 @@ class FairRuns:
         graph = self._graph
         edges = EdgeArrays(graph.starts, graph.targets)
         ways = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
-        component = edges.components(avoiding if ways is None else ways.region())
-        entry = nearest_fair_state(component, edges.fair(component, graph.steps, self._fair), ways)
+        component = edges.components(avoiding if ways is None else ways.reached_flags())
+        entry = nearest_fair_state(
+            component, edges.fair_flags(component, graph.steps, self._fair), ways
+        )
         if entry is None:
             return None
         inside = set(np.flatnonzero(component == component[entry]).tolist())
@@ -304,6 +309,7 @@ def check_progress(model: Model, searched: Tables | None = None) -> tuple[GoalRe
 
 
 def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) -> GoalResult:
+    """Check one liveness goal, or dead ends; return the verdict with any counterexample."""
     law = LawReport(name, goal.clause, goal.sentence, "broken")
     if isinstance(goal, Accepting):
         trace = _dead_end_trace(graph, goal, law)
@@ -326,7 +332,9 @@ def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> Goa
     These are the states that match `goal.but_for`; they count as reaching the goal.
     """
     traps = {
-        trap: is_in for trap, is_in in goal.but_for if any(graph.flags(trap, is_in, goal.reads))
+        trap: is_in
+        for trap, is_in in goal.but_for
+        if any(graph.flags_where(trap, is_in, goal.reads))
     }
 
     def reached(*values: object) -> bool:
@@ -337,7 +345,8 @@ def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> Goa
 
 
 def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> Trace | None:
-    accepted = graph.flags("the accepting states", accepting.accepts, accepting.reads)
+    """Return a trace to a state with no way out in which a run may not end, or None."""
+    accepted = graph.flags_where("the accepting states", accepting.accepts, accepting.reads)
     for state, may_rest in enumerate(accepted):
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
         if not may_rest and all(target == state for target in targets):
@@ -351,7 +360,7 @@ def _unreachable_trace(
     graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
     """Return a trace to a state that must be able to reach the goal but cannot, or None."""
-    can = EdgeArrays(graph.starts, graph.targets).can_reach(_goal_flags(graph, goal))
+    can = EdgeArrays(graph.starts, graph.targets).reach_flags(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can):
         if not is_possible and (owed is None or owed[state]):
             trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)
@@ -376,13 +385,13 @@ def _lasso_trace(
 
 
 def _goal_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray:
-    return graph.flags(f"the progress goal {goal.name}", goal.reached, goal.reads)
+    return graph.flags_where(f"the progress goal {goal.name}", goal.reached, goal.reads)
 
 
 def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | None:
     if goal.owed is None:
         return None
-    return graph.flags(f"the progress goal {goal.name}", goal.owed, goal.reads)
+    return graph.flags_where(f"the progress goal {goal.name}", goal.owed, goal.reads)
 
 
 def _trace_of_edges(

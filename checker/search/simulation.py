@@ -56,7 +56,7 @@ class WalkMonitor:
     def __init__(self, tables: Tables) -> None:
         model = tables.model
         self.tables = tables
-        self.successors = tables.successors()
+        self.successors = tables.new_step_cache()
         self.reached: set[str] = set()
         """The names of the goals that some state has reached."""
         self._laws = [
@@ -84,16 +84,16 @@ class WalkMonitor:
         `step` led here, or is None at the start. Only invariants that read its writes are checked.
         """
         for law, question in self._laws if step is None else self._touched[step]:
-            if not question.answer(row):
+            if not question.holds_in(row):
                 return law
-        for name in [name for name, goal in self._goals.items() if goal.answer(row)]:
+        for name in [name for name, goal in self._goals.items() if goal.holds_in(row)]:
             self.reached.add(name)
             del self._goals[name]
         return None
 
     def is_dead_end(self, row: Row, entries: Entries) -> bool:
         """Return whether a state is a dead end: it has no way out, and is not accepting."""
-        return self._rest is not None and is_terminal(row, entries) and not self._rest.answer(row)
+        return self._rest is not None and is_terminal(row, entries) and not self._rest.holds_in(row)
 
     def step_violation(self, row: Row) -> tuple[StepLaw, Choice] | None:
         """Return the first recorded violation of a step invariant from this state, or None."""
@@ -158,21 +158,21 @@ class WalkShrinker:
         """
         path = AcyclicRun(self._monitor)
         for choice in run:
-            if self._is_broken_in(path.row, path.entries):
+            if self._is_broken_in_state(path.row, path.entries):
                 return path.choices
             if choice[1] < len(step_outcomes(path.entries, choice[0])):
-                if self._is_broken_by(path.row, choice):
+                if self._is_broken_by_move(path.row, choice):
                     return [*path.choices, choice]
                 self._moves_left -= 1
                 path.take_move(choice)
-        return path.choices if self._is_broken_in(path.row, path.entries) else None
+        return path.choices if self._is_broken_in_state(path.row, path.entries) else None
 
-    def _is_broken_in(self, row: Row, entries: Entries) -> bool:
+    def _is_broken_in_state(self, row: Row, entries: Entries) -> bool:
         if isinstance(self._broken, Accepting):
             return self._monitor.is_dead_end(row, entries)
-        return self._law is not None and not self._law.answer(row)
+        return self._law is not None and not self._law.holds_in(row)
 
-    def _is_broken_by(self, row: Row, choice: Choice) -> bool:
+    def _is_broken_by_move(self, row: Row, choice: Choice) -> bool:
         if not isinstance(self._broken, StepLaw):
             return False
         reads = self._monitor.tables.step_reads[choice[0]]
@@ -190,7 +190,7 @@ class AcyclicRun:
     def __init__(self, monitor: WalkMonitor) -> None:
         self._successors = monitor.successors
         self.row = monitor.tables.initial
-        self.entries = self._successors.entries(self.row, *self._successors.nothing)
+        self.entries = self._successors.outcomes_in(self.row, *self._successors.nothing)
         self.choices: list[Choice] = []
         self._rows = [self.row]
         self._places = {self.row: 0}
@@ -198,7 +198,7 @@ class AcyclicRun:
     def take_move(self, choice: Choice) -> None:
         """Take the chosen step and outcome from the current state."""
         self.row = state_after(self.row, self.entries, choice)
-        self.entries = self._successors.entries(self.row, self.entries, choice[0])
+        self.entries = self._successors.outcomes_in(self.row, self.entries, choice[0])
         self.choices.append(choice)
         place = self._places.get(self.row)
         if place is None:
@@ -310,10 +310,11 @@ class _RandomWalker:
         return found
 
     def _walk_to_violation(self, draws: random.Random, run: list[Choice]) -> FailingWalk | None:
+        """Take random steps, appending each to `run`; return the first violation, or None."""
         self.walks += 1
         successors = self.monitor.successors
         row, step = self.monitor.tables.initial, None
-        entries = successors.entries(row, *successors.nothing)
+        entries = successors.outcomes_in(row, *successors.nothing)
         while True:
             found = self._violation_at(row, entries, step, run)
             if found is not None or len(run) == self._most_steps or self.is_out_of_time():
@@ -326,7 +327,7 @@ class _RandomWalker:
             self.steps += 1
             step = choice[0]
             row = state_after(row, entries, choice)
-            entries = successors.entries(row, entries, step)
+            entries = successors.outcomes_in(row, entries, step)
 
     def _draw_move(self, draws: random.Random, entries: Entries) -> Choice | None:
         enabled = [entry[0] for entry in entries if entry]

@@ -51,7 +51,7 @@ class StateGraph:
         """Return the numbers of the edges that leave a state."""
         return range(self.starts[state], self.starts[state + 1])
 
-    def parts(self, state: int) -> Parts:
+    def variables_of(self, state: int) -> Parts:
         """Return the values of all variables of a state, by name."""
         return self.tables.parts_of(self.rows[state])
 
@@ -63,12 +63,14 @@ class StateGraph:
             state = self.edge(way[-1]).source
         return way[::-1]
 
-    def flags(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
-        """Return 0 or 1 for each state: whether `question` holds. Its errors name `who`.
+    def flags_where(
+        self, who: str, question: Callable[..., bool], reads: Sequence[str]
+    ) -> bytearray:
+        """Evaluate a predicate on every state, and return 0 or 1 for each; errors name `who`.
 
         `reads` names the state variables that the predicate takes.
         """
-        return bytearray(map(StateTest(self.tables, who, question, reads).answer, self.rows))
+        return bytearray(map(StateTest(self.tables, who, question, reads).holds_in, self.rows))
 
 
 def build_graph(
@@ -80,7 +82,7 @@ def build_graph(
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
-    return _build(_Builder(tables, tables.successors()), max_states, max_depth)
+    return _expand_all(_Builder(tables, tables.new_step_cache()), max_states, max_depth)
 
 
 def graph_from_tables(tables: Tables) -> StateGraph:
@@ -88,10 +90,10 @@ def graph_from_tables(tables: Tables) -> StateGraph:
 
     No rule is run again.
     """
-    return _build(_Builder(tables, tables.known_successors()), None, None)
+    return _expand_all(_Builder(tables, tables.filled_step_cache()), None, None)
 
 
-def _build(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
+def _expand_all(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
     """Expand the graph layer by layer, until it is complete or a limit is reached; return it."""
     graph = recorder.graph
     with collector_paused():
@@ -123,9 +125,10 @@ class _Builder:
         """Record the outgoing edges of each state in the last layer."""
         layer, self.frontier = self.frontier, []
         for state, (before, moved) in enumerate(layer, self.graph.layers[-1]):
-            self._expand(state, self._successors.entries(self.graph.rows[state], before, moved))
+            self._expand(state, self._successors.outcomes_in(self.graph.rows[state], before, moved))
 
     def _expand(self, state: int, entries: Entries) -> None:
+        """Add a state's outgoing edges, given its steps' outcomes, and queue the new states."""
         graph, index, row = self.graph, self._index, self.graph.rows[state]
         for step, changes in filter(None, entries):
             for outcome, (positions, ids) in enumerate(changes):
@@ -196,6 +199,7 @@ class _Tarjan:
         return iter(self._targets[self._starts[node] : self._starts[node + 1]])
 
     def _discover(self, node: int) -> int:
+        """Give a node the next visit number, push it on the stack, and return that number."""
         self._sight += 1
         self._low[node] = self._sight
         self._open.append(node)

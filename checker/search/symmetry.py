@@ -65,7 +65,7 @@ class Permutation:
         sources = (self.sources[part] for part in to)
         return tuple((places[source], self.known[source]) for source in sources)
 
-    def row(self, row: Ids) -> Ids:
+    def apply(self, row: Ids) -> Ids:
         """Apply this permutation to a state, which is given as a tuple of value ids."""
         return permute_ids(self._whole, row)
 
@@ -156,32 +156,32 @@ class ClosedTables(Tables):
             (each, self.group.is_own_inverse(number)) for number, each in enumerate(declared)
         )
         """Each declared permutation, paired with whether it is its own inverse."""
-        self._intern_images([(part, 0) for part in range(len(self.names))])
+        self._intern_renamed([(part, 0) for part in range(len(self.names))])
         for each in declared:
-            if each.exchange.row(self.initial) != self.initial:
+            if each.exchange.apply(self.initial) != self.initial:
                 raise ModelError(f"the symmetry {each.symmetry.name} changes the initial state")
 
     @property
-    def exchanges(self) -> tuple[Permutation, ...]:
+    def other_permutations(self) -> tuple[Permutation, ...]:
         """All permutations except the identity."""
         return self.group.exchanges[1:]
 
-    def images(self, row: Row) -> list[Row]:
+    def symmetric_states(self, row: Row) -> list[Row]:
         """Return a state and its renamed copy under each permutation; some may be equal."""
-        return [row, *(each.row(row) for each in self.exchanges)]
+        return [row, *(each.apply(row) for each in self.other_permutations)]
 
     def canonical_state(self, row: Row) -> Row:
         """Return the smallest of all states that are symmetric to `row`; it represents them."""
-        return min(self.images(row))
+        return min(self.symmetric_states(row))
 
-    def input_images(self, step: int, read_ids: Row) -> Iterator[Reading]:
+    def symmetric_inputs(self, step: int, read_ids: Row) -> Iterator[Reading]:
         """Yield for each permutation the symmetric step and the renamed ids of the values read."""
         reads = self.step_reads[step]
         for each in self.group.exchanges:
             other = each.steps[step]
             yield other, permute_ids(each.plan_for(reads, self.step_reads[other]), read_ids)
 
-    def _intern_images(self, fresh: list[tuple[int, int]]) -> None:
+    def _intern_renamed(self, fresh: list[tuple[int, int]]) -> None:
         """Give ids to all renamed copies of the new values.
 
         `fresh` lists the new values, as pairs of a state variable and a value id.
@@ -201,6 +201,7 @@ class ClosedTables(Tables):
             self._compose_renamings(part, own)
 
     def _renamed_id(self, by: GroupGenerator, part: int, own: int) -> int:
+        """Rename value `own` of variable `part` by a symmetry; return the new value's id."""
         symmetry, name = by.symmetry, self.names[part]
         who = f"the symmetry {symmetry.name}"
         value = call_model_function(who, symmetry.renamed, name, self.values[part][own])
@@ -285,7 +286,7 @@ class ClosedTables(Tables):
             for own in range(len(closed[part]), len(self.values[part]))
         ]
         if fresh:
-            self._intern_images(fresh)
+            self._intern_renamed(fresh)
         return changes
 
     def _asymmetry_error(self, by: GroupGenerator, step: int, whose: str = "") -> ModelError:
@@ -362,7 +363,7 @@ class SymmetricChecker(Evaluation):
 
     def is_violation(self, row: Row) -> bool:
         """Return whether a state, or any state symmetric to it, breaks an invariant."""
-        return not all(law.ask(law.read(row)) for law in self.laws)
+        return not all(law.ask(law.inputs_in(row)) for law in self.laws)
 
 
 def _symmetric_predicates(
@@ -375,12 +376,12 @@ def _symmetric_predicates(
     pairs = [
         (about, place)
         for place, question in enumerate(questions)
-        for about in _predicate_images(tables, question, combined)
+        for about in _renamed_predicates(tables, question, combined)
     ]
     return [about for about, _ in pairs], [place for _, place in pairs]
 
 
-def _predicate_images(
+def _renamed_predicates(
     tables: ClosedTables, question: Property, combined: Combined
 ) -> Iterator[Property]:
     """Yield predicates that together evaluate `question` on all states symmetric to a state.
@@ -447,7 +448,7 @@ class SymmetricSearch(Search):
                         (entries, step) if least == after else self.successors.nothing
                     )
 
-    def trace(self) -> Trace | None:
+    def counterexample(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         starts = [*self._layer_starts(), len(self.rows)]
         if self.judges.violations:
@@ -461,7 +462,7 @@ class SymmetricSearch(Search):
         last = self.rows[starts[depth] : starts[depth + 1]]
         marked = [frozenset(row for row in last if self._images.is_violation(row))]
         images = (
-            self.tables.input_images(each.step, each.read_ids) for each in self.tables.breaches
+            self.tables.symmetric_inputs(each.step, each.read_ids) for each in self.tables.breaches
         )
         readings: frozenset[Reading] = frozenset(reading for each in images for reading in each)
         for layer in range(depth - 1, -1, -1):
@@ -485,6 +486,7 @@ class SymmetricSearch(Search):
                 yield start
 
     def _leads_to(self, row: Row, targets: frozenset[Row]) -> bool:
+        """Return whether one step leads from `row` to a state that one of `targets` represents."""
         for look in self.successors.looks:
             entry = look.table.get(look.getter(row))
             for change in entry[1] if entry else ():

@@ -141,7 +141,7 @@ class Successors(Generic[Answer]):
         self.lookups = 0
         """The number of table look-ups so far."""
 
-    def entries(self, row: Row, before: list[Answer | None], moved: int) -> list[Answer | None]:
+    def outcomes_in(self, row: Row, before: list[Answer | None], moved: int) -> list[Answer | None]:
         """Return each step's outcomes in the state `row`, or None for a disabled step.
 
         `before` is that list for the parent state, and `moved` the step that led from there.
@@ -169,7 +169,7 @@ class InvariantGroup:
     """Sets of invariants whose preconditions were met so often that counting has stopped."""
 
     @classmethod
-    def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["InvariantGroup"]:
+    def groups_of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["InvariantGroup"]:
         """Group a step's invariants by the shared function that evaluates them all at once.
 
         Invariants without such a function (`StepLaw.together`) are left out.
@@ -211,7 +211,7 @@ class Tables:
         """
         judging = [_indexed_step_invariants(step, model.step_laws) for step in model.steps]
         self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
-        self._together = [InvariantGroup.of(each) for each in judging]
+        self._together = [InvariantGroup.groups_of(each) for each in judging]
         self.together = frozenset(law.name for law in model.step_laws if law.together)
         self.known: Counter[str] = Counter()
         """For each known violation, by name, the number of step outcomes that showed it.
@@ -273,7 +273,7 @@ class Tables:
         variables = zip(self.names, self.values, row, strict=True)
         return {name: values[known] for name, values, known in variables}
 
-    def images(self, row: Row) -> list[Row]:
+    def symmetric_states(self, row: Row) -> list[Row]:
         """Return the states symmetric to `row`. Without symmetry, that is only `row` itself."""
         return [row]
 
@@ -281,7 +281,7 @@ class Tables:
         """Return the state that the search stores for `row`. Without symmetry, that is `row`."""
         return row
 
-    def input_images(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
+    def symmetric_inputs(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
         """Return all (step, value ids read) pairs that are symmetric to the given pair.
 
         Without symmetry, that is only the pair itself.
@@ -324,16 +324,16 @@ class Tables:
             self.learned[index, read_ids] = changes
         return changes
 
-    def entry(self, index: int, read_ids: Row) -> Entry | None:
+    def run_to_entry(self, index: int, read_ids: Row) -> Entry | None:
         """Run a step on these value ids; return its index and outcomes, or None if it has none."""
         changes = self.run_step(index, read_ids)
         return (index, changes) if changes else None
 
-    def successors(self) -> Successors[Any]:
+    def new_step_cache(self) -> Successors[Any]:
         """Return a new, empty cache of the steps' outcomes."""
-        return Successors(self.step_reads, self.step_writes, self.entry)
+        return Successors(self.step_reads, self.step_writes, self.run_to_entry)
 
-    def known_successors(self) -> Successors[Any]:
+    def filled_step_cache(self) -> Successors[Any]:
         """Return a cache of the steps' outcomes that uses only the results of this search.
 
         It runs no rule, so the search must be complete.
@@ -353,6 +353,7 @@ class Tables:
         return self.ask(f"the guard of step {step.name}", step.guard.holds, step.guard.reads, known)
 
     def _verify_guard(self, index: int, read_ids: Row) -> None:
+        """Run a step whose guard is false; raise ModelError if it has outcomes all the same."""
         outcomes = self._call_rule(index, read_ids)[1]
         if outcomes:
             raise ModelError(wrong_guard_text(self.model.steps[index].name, outcomes))
@@ -362,6 +363,7 @@ class Tables:
         return arguments, run_rule(self.model.steps[index], arguments)
 
     def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
+        """Convert a step's outcomes to `Update`s, giving an id to each new value."""
         writes, name = self.step_writes[index], self.model.steps[index].name
         origins = (name,) * len(writes)
         changes = []
@@ -369,7 +371,7 @@ class Tables:
             changes.append(Update(writes, tuple(map(self.intern, writes, values, origins))))
         return tuple(changes)
 
-    def holds(self, law: Law, read_ids: Row) -> bool:
+    def check_state(self, law: Law, read_ids: Row) -> bool:
         """Return whether a state invariant holds for these value ids, and update its statistics."""
         said = self.ask(f"the invariant {law.name}", law.holds, law.reads, read_ids)
         if law.speaks is not None and (not said or self.met[law.name] < MOST_MET):
@@ -384,11 +386,11 @@ class Tables:
                 self.occurred.add((law.name, name))
         return said
 
-    def reached(self, goal: Goal, read_ids: Row) -> bool:
+    def is_reached(self, goal: Goal, read_ids: Row) -> bool:
         """Evaluate a goal on these value ids, and return whether it is reached."""
         return self.ask(f"the goal {goal.name}", goal.reached, goal.reads, read_ids)
 
-    def hits(self, limit: Limit, read_ids: Row) -> bool:
+    def is_limit_hit(self, limit: Limit, read_ids: Row) -> bool:
         """Return whether a size bound of the model blocks a step, given the value ids read."""
         return self.ask(f"the limit of {limit.bound}", limit.is_hit, limit.reads, read_ids)
 
@@ -431,6 +433,7 @@ class Tables:
         changes: Sequence[Update],
         outcomes: Sequence[Outcome],
     ) -> None:
+        """Check a step's invariants on each of its outcomes; record violations and counts."""
         step, judged, met = self.model.steps[index], self._judged, self.met
         before = dict(zip(step.reads, arguments))  # noqa: B905 - of one length; hot
         for number, change in enumerate(changes):
@@ -465,6 +468,7 @@ class Tables:
     def _check_group(
         self, group: InvariantGroup, index: int, read_ids: Row, arguments: Sequence[Hashable]
     ) -> None:
+        """Evaluate a group of step invariants in one call; record violations and counts."""
         step, places, met = self.model.steps[index], group.places, self.met
         try:
             verdicts = group.judge(step, arguments)
@@ -492,7 +496,7 @@ class Tables:
         """Return the step invariants that apply to a step, each with its index."""
         return _indexed_step_invariants(self.model.steps[index], self.model.step_laws)
 
-    def count(self, index: int, verdicts: Verdicts, times: int) -> None:
+    def record_verdicts(self, index: int, verdicts: Verdicts, times: int) -> None:
         """Record `times` outcomes of a step with these verdicts, including any violations.
 
         A model's specialised search calls this, since it checks the invariants itself.
@@ -519,7 +523,7 @@ class Tables:
         return counts
 
     def _count_precondition(self, law: Law | StepLaw, speaks: bool, *, said: bool) -> None:
-        """Count a met precondition (`speaks`); raise if it is unmet yet the invariant failed."""
+        """Count a met precondition; raise ModelError if an invariant failed without it."""
         if speaks:
             self.met[law.name] += self.met[law.name] < MOST_MET
         elif not said:
@@ -540,7 +544,7 @@ class StateTest:
         self._getter = key_getter(self.positions)
         self._said: dict[Key, bool] = {}
 
-    def answer(self, row: Row) -> bool:
+    def holds_in(self, row: Row) -> bool:
         """Evaluate the predicate on a state, with caching."""
         key = self._getter(row)
         said = self._said.get(key)

@@ -101,6 +101,7 @@ def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
 
 
 def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, before: Parts) -> bool:
+    """Return whether an invariant holds in a trace's last state, or for its last step."""
     after = trace.moves[-1].parts if trace.moves else trace.initial
     if isinstance(law, Law):
         values = (after[name] for name in law.reads)
@@ -209,7 +210,7 @@ def _violating_paths(tables: Tables, marks: PathLayers, rows: tuple[Row, ...]) -
 
 def _broken_invariant(tables: Tables, row: Row) -> Law | None:
     for law in tables.model.laws:
-        if not tables.holds(law, tuple(row[part] for part in tables.positions_of(law.reads))):
+        if not tables.check_state(law, tuple(row[part] for part in tables.positions_of(law.reads))):
             return law
     return None
 
@@ -349,7 +350,7 @@ def _states_at_depth(graph: StateGraph, depth: int) -> range:
 def _violating_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
     """Return the edges that break the invariant in the last step, by their source state."""
     if isinstance(law, Law):
-        holds = graph.flags(f"the invariant {law.name}", law.holds, law.reads)
+        holds = graph.flags_where(f"the invariant {law.name}", law.holds, law.reads)
         ends = {state for state in _states_at_depth(graph, depth) if not holds[state]}
         return _edges_into(graph, depth - 1, ends)
     tables = graph.tables
@@ -369,6 +370,7 @@ def _violating_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[
 
 
 def _edges_into(graph: StateGraph, depth: int, ends: set[int]) -> dict[int, list[int]]:
+    """Map each state at `depth` to its edges that lead into `ends`, if it has any."""
     return {
         state: edges
         for state in _states_at_depth(graph, depth)

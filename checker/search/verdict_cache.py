@@ -51,7 +51,7 @@ class VerdictCache:
 
         Raises UnknownValueError if the value cannot be hashed.
         """
-        return fingerprints.digest(self._tools + self._found.of(value))
+        return fingerprints.digest(self._tools + self._found.hash_of(value))
 
     def read(self, key: str) -> Any:  # noqa: ANN401 - whatever was written
         """Return the stored result, or None."""
@@ -185,7 +185,7 @@ def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
     write_file(f"{FOLDER}/{key}", f"{fingerprints.digest(key + content)}\n{content}")
 
 
-def remove_oldest() -> None:
+def prune_verdicts() -> None:
     """If there are over `MOST_FILES` cache files, delete the least recently used, down to half."""
     with suppress(OSError):
         paths = list((cache_folder() / FOLDER).iterdir())

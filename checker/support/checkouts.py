@@ -11,7 +11,7 @@ MODELLED = ("spec", "reference", *SCOPED)
 INSTALLED = Path(__file__).resolve().parents[2]
 
 
-def holds_sources(folder: Path) -> bool:
+def has_sources(folder: Path) -> bool:
     """Return whether a folder holds the model's sources: a checkout or the installed package."""
     with suppress(OSError):
         return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
@@ -20,7 +20,7 @@ def holds_sources(folder: Path) -> bool:
 
 def working_copy() -> Path:
     """Return the checkout that contains the current folder, or else the installed package."""
-    return next(filter(holds_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
+    return next(filter(has_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
 
 
 def ignored_edited_file() -> Path | None:

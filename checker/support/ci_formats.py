@@ -17,7 +17,7 @@ def junit_failure(message: str, kind: str, text: str = "") -> Result:
     return result
 
 
-def case_of(name: str, group: str, *results: Result, seconds: float | None = 0) -> TestCase:
+def junit_case(name: str, group: str, *results: Result, seconds: float | None = 0) -> TestCase:
     """Return a JUnit test case, which counts as passed if no `results` are given."""
     case = TestCase(name, classname=group, time=seconds and round(seconds, 3))
     case.result = list(results)

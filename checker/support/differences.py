@@ -100,6 +100,7 @@ def as_compound(value: object) -> Compound | None:
 
 
 def _differences_at(before: object, after: object, path: str) -> Iterator[PathChange]:
+    """Yield the innermost differences between two values, with paths that begin with `path`."""
     if type(before) is not type(after):
         yield PathChange(path, before, after)
         return

@@ -60,7 +60,7 @@ class UnreadableError(Exception):
 
 
 @contextmanager
-def rereadable(path: Path) -> Iterator[Path]:
+def rereadable_path(path: Path) -> Iterator[Path]:
     """Yield a path to the same content that can be opened several times.
 
     A pipe gives its bytes only once, so anything but a regular file is copied to a temporary file.
@@ -92,7 +92,7 @@ def rereadable(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """Return a file's text with LF line ends. Raises UnreadableError, also over `longest` bytes."""
+    """Read a file as text with LF line ends. Raises UnreadableError if that fails or it is big."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)

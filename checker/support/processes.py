@@ -106,7 +106,7 @@ class _Worker(Generic[Task, Answer]):
         self.owed = len(batch)
         """The number of results that the worker has not sent yet."""
 
-    def answers(self) -> Iterator[tuple[int, Answer]]:
+    def read_result(self) -> Iterator[tuple[int, Answer]]:
         """Yield the next (index, result), or nothing at the end; re-raise a task's exception.
 
         Raises WorkerDiedError if it exited before it sent all its results.
@@ -122,7 +122,7 @@ class _Worker(Generic[Task, Answer]):
             raise answer
         yield index, answer
 
-    def end(self) -> None:
+    def kill(self) -> None:
         """Kill the worker process and wait for it to exit."""
         self.stream.close()
         with suppress(ProcessLookupError):
@@ -163,13 +163,13 @@ def _collect_results(
                 if not ready.get_map():
                     return
                 for key, _ in ready.select(BREATH):
-                    came = list(key.data.answers())
+                    came = list(key.data.read_result())
                     yield from came
                     if not came:
-                        ready.unregister(key.fileobj).data.end()
+                        ready.unregister(key.fileobj).data.kill()
         finally:
             for key in ready.get_map().values():
-                key.data.end()
+                key.data.kill()
 
 
 @dataclass(slots=True)

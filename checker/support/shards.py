@@ -16,7 +16,7 @@ class Shard(NamedTuple):
     def __str__(self) -> str:
         return f"shard {self.number}/{self.total}"
 
-    def share(self, units: Sequence[Unit]) -> list[Unit]:
+    def own_units(self, units: Sequence[Unit]) -> list[Unit]:
         """Return the units of work that this process must do; they are assigned round-robin."""
         return list(units[self.number - 1 :: self.total])
 
@@ -24,6 +24,6 @@ class Shard(NamedTuple):
         """Return the field that identifies this shard in a JSON report."""
         return {"shard": self._asdict()}
 
-    def notice(self) -> str:
+    def partial_warning(self) -> str:
         """Return a line that warns that the report covers only this shard's share of the work."""
         return f"{self}: this is a part; the whole passes only if all {self.total} shards pass"

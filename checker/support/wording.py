@@ -82,6 +82,7 @@ def in_brief(term: object, longest: int = 400) -> str:
 
 
 def _format_term(term: object) -> str:
+    """Format a JSON value of a recording in plain words; a range id becomes `t.0`."""
     match term:
         case None | bool():
             said = {None: "none", True: "yes", False: "no"}[term]

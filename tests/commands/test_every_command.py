@@ -114,7 +114,7 @@ def shorten_mutants(monkeypatch):
     chosen = tuple(each for each in mutants.all_mutants(mutants.Plan()) if each.name == MUTANT)
     monkeypatch.setattr(mutants, "mutants_of", lambda _: chosen)
     monkeypatch.setattr(mutants, "survivors", tuple)
-    monkeypatch.setattr(mutation_run, "well_typed", lambda *_: {MUTANT})
+    monkeypatch.setattr(mutation_run, "well_typed_names", lambda *_: {MUTANT})
     monkeypatch.setattr(
         mutation_run, "relevant_test_files", lambda _: ["tests/reference/test_rolling_fences.py"]
     )

@@ -81,7 +81,7 @@ def keep_and_tell(*given):
     keep(*given)
     print("kept", flush=True)
 
-keep, Keeper.keep = Keeper.keep, keep_and_tell
+keep, Keeper.write_checkpoint = Keeper.write_checkpoint, keep_and_tell
 options = Options(
     engine="compiled", plain_states=2_500, checkpoint=Path(sys.argv[1]), checkpoint_seconds=0.0,
     resume=True,

@@ -331,8 +331,8 @@ def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
         contexts.append((context, seen))
         logs.append(log)
 
-    machinecode.load_kernels(2).take_in(contexts[0][0].address)
-    kernels.take_in(contexts[1][0].address)
+    machinecode.load_kernels(2).insert_states(contexts[0][0].address)
+    kernels.insert_states(contexts[1][0].address)
 
     assert logs[0].view.tolist() == logs[1].view.tolist()
     assert contexts[0][0].view[kernels.LOG_COUNT] == contexts[1][0].view[kernels.LOG_COUNT] > 100

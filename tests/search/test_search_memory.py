@@ -28,7 +28,7 @@ from malachi_model.checker.search.explore import Options, search
 
 def rows_of(owner: Partition) -> set[tuple[int, ...]]:
     """Answer the rows that an owner holds."""
-    return {tuple(owner.row(place)) for place in range(owner.count)}
+    return {tuple(owner.state_at(place)) for place in range(owner.count)}
 
 
 def taken_in(owner: Partition, size: int | None) -> Partition:
@@ -65,8 +65,8 @@ def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
     monkeypatch.setattr(budgets, "resident_bytes", lambda: next(held))
 
     owners = [Partition(1), Partition(1)]
-    first = budget.stop_reason(owners, 0), budget.is_spilled
-    second = budget.stop_reason(owners, 0), budget.is_spilled
+    first = budget.make_room_or_stop(owners, 0), budget.is_spilled
+    second = budget.make_room_or_stop(owners, 0), budget.is_spilled
 
     assert (first, second) == ((None, False), (None, True))
 
@@ -77,7 +77,7 @@ def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
     budget = RamBudget(100 << 20, tmp_path)
     monkeypatch.setattr(budgets, "resident_bytes", lambda: 150 << 20)
 
-    stop = budget.stop_reason([Partition(1), Partition(1)], 0)
+    stop = budget.make_room_or_stop([Partition(1), Partition(1)], 0)
 
     assert stop is not None
     assert stop.reason == "memory"
@@ -144,10 +144,10 @@ def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
     held = [budget.most - owners[0].index_bytes, budget.most + 1]
     monkeypatch.setattr(budgets, "resident_bytes", lambda: held[0])
 
-    assert budget.stop_reason(owners, 10) is None
-    stops = [budget.stop_reason(owners, 1 << 20)]
+    assert budget.make_room_or_stop(owners, 10) is None
+    stops = [budget.make_room_or_stop(owners, 1 << 20)]
     del held[0]
-    stops.append(budget.stop_reason(owners, 10))
+    stops.append(budget.make_room_or_stop(owners, 10))
 
     for stop in stops:
         assert stop is not None

@@ -27,7 +27,7 @@ def test_no_two_parts_share_a_bit_and_the_highest_bit_is_nobodys(counts: list[in
     assert len(taken) == len(set(taken))
     assert (0, 63) not in taken
     assert all(0 <= word < layout.words and 0 <= bit < 64 for word, bit in taken)
-    assert layout.holds(counts)
+    assert layout.has_room_for(counts)
 
 
 @pytest.mark.slow
@@ -37,10 +37,10 @@ def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.D
     ids = tuple(random.randrange(count) for count in counts)  # type: ignore[attr-defined] # a Random
     parts = range(len(counts))
 
-    row = layout.row(ids)
+    row = layout.pack_state(ids)
 
-    assert layout.ids(parts, row) == ids
-    assert layout.ids(parts, layout.pack_ids(parts, ids)) == ids
+    assert layout.unpack_ids(parts, row) == ids
+    assert layout.unpack_ids(parts, layout.pack_ids(parts, ids)) == ids
     assert row[0] >> 63 == 1
     assert all(0 <= word < 1 << 64 for word in row)
 
@@ -48,8 +48,8 @@ def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.D
 def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
     layout = BitLayout(1, (0, 0), (0, 2), (2, 3))
 
-    assert layout.holds([4, 8])
-    assert not layout.holds([5, 8])
+    assert layout.has_room_for([4, 8])
+    assert not layout.has_room_for([5, 8])
     assert layout.mask([1]) == [0b11100]
 
 

@@ -55,7 +55,7 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
         map(sorted, nx.strongly_connected_components(inside))
     )
     reach = {each for goal in graph if goals[goal] for each in (goal, *nx.ancestors(graph, goal))}
-    assert arrays.can_reach(goals) == bytearray(state in reach for state in graph)
+    assert arrays.reach_flags(goals) == bytearray(state in reach for state in graph)
 
 
 @pytest.mark.slow
@@ -78,7 +78,9 @@ def test_ways_within_a_region_are_the_shortest() -> None:
     ways = EdgeArrays(recorded.starts, recorded.targets).find_paths(avoiding, owed, recorded.layers)
 
     expected = nx.single_source_dijkstra_path_length(graph, "begin", weight="weight")
-    assert ways.region() == bytearray(state in expected for state in range(len(recorded.rows)))
+    assert ways.reached_flags() == bytearray(
+        state in expected for state in range(len(recorded.rows))
+    )
     assert all(ways.distance[each] == far for each, far in expected.items() if each != "begin")
 
 
@@ -93,8 +95,8 @@ def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
 
     arrays = EdgeArrays(starts, targets)
     component = arrays.components(bytearray(b"\1" * states))
-    fair = arrays.fair(component, steps, frozenset(range(6)))
-    reach = arrays.can_reach(bytearray(states - 1) + b"\1")
+    fair = arrays.fair_flags(component, steps, frozenset(range(6)))
+    reach = arrays.reach_flags(bytearray(states - 1) + b"\1")
 
     assert time.process_time() - started < 10
     assert len(fair) == states

@@ -80,7 +80,9 @@ def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) 
     assert report.verdict == whole.verdict == "holds"
     assert report.depth == whole.depth
     assert report.states < whole.states
-    assert sum(len(set(reduced.tables.images(row))) for row in reduced.rows) == whole.states
+    assert (
+        sum(len(set(reduced.tables.symmetric_states(row))) for row in reduced.rows) == whole.states
+    )
 
 
 def test_three_that_may_all_change_places_leave_a_sixth_of_the_states_and_some() -> None:

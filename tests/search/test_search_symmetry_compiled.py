@@ -208,22 +208,25 @@ def test_the_kernel_turns_rows_into_those_that_stand_for_them(kind: str) -> None
     layout = layout_for([len(values) for values in begun.tables.values], least_words=2)
     assert layout.words == 2
     rows = [
-        random.Random(seed).choice(begun.tables.images(row)) for seed, row in enumerate(begun.rows)
+        random.Random(seed).choice(begun.tables.symmetric_states(row))
+        for seed, row in enumerate(begun.rows)
     ]
     renaming, buffers = RenamingTables(begun.closed, layout), Buffers(layout.words, len(rows), 1)
     further = SecondBuffers(buffers, layout.words)
     renaming.add_new_values()
     renaming.attach(buffers.context)
     for number, row in enumerate(rows):
-        further.rows[0].put(number * layout.words, layout.row(row))
+        further.rows[0].put(number * layout.words, layout.pack_state(row))
     buffers.context.view[k.OUT_COUNT] = len(rows)
     turn = load_kernels(layout.words).canonicalise if kind == "machine code" else k.canonicalise
 
     turn(buffers.context.address)
 
     found = [
-        layout.ids(range(len(layout.word)), [load(address, 2 * row), load(address, 2 * row + 1)])
-        for address, count in map(buffers.out, range(PARTITIONS))
+        layout.unpack_ids(
+            range(len(layout.word)), [load(address, 2 * row), load(address, 2 * row + 1)]
+        )
+        for address, count in map(buffers.successors_for, range(PARTITIONS))
         for row in range(count)
     ]
     assert sorted(found) == sorted(map(begun.tables.canonical_state, rows))

@@ -16,8 +16,8 @@ from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.verdict_cache import (
     VerdictCache,
+    prune_verdicts,
     read_verdict,
-    remove_oldest,
     write_verdict,
 )
 from malachi_model.checker.support.processes import map_in_workers
@@ -394,6 +394,6 @@ def test_the_files_that_were_used_last_are_kept(folder, monkeypatch):
         os.utime(folder / key, (age, age))
     read_verdict("a", NONE)
 
-    remove_oldest()
+    prune_verdicts()
 
     assert {each.name for each in folder.iterdir()} == {"a", "e"}

@@ -16,7 +16,7 @@ from malachi_model.checker.report.expectations import DefectsAndFindings
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.ci_formats import case_of, github_annotation, junit_failure
+from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
@@ -55,22 +55,24 @@ def junit_report(
     for scope, report in searched:
         changes = [junit_failure(each, "changed") for each in change_messages(scope, report)]
         results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
-        size = case_of(AS_RECORDED, scope.name, *results, seconds=report.seconds)
+        size = junit_case(AS_RECORDED, scope.name, *results, seconds=report.seconds)
         suites[scope.name] = [*(_invariant_case(scope, report, law) for law in report.laws), size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
             changes = [junit_failure(each.problem, "changed")] if each.problem else []
-            suites[kind].append(case_of(f"{each.record.name} {each.record.title}", kind, *changes))
+            suites[kind].append(
+                junit_case(f"{each.record.name} {each.record.title}", kind, *changes)
+            )
     for kind, names in unsearched.items():
         reason = "not searched: the check did not finish"
-        suites[f"{kind} not searched"] = [case_of(each, kind, Skipped(reason)) for each in names]
+        suites[f"{kind} not searched"] = [junit_case(each, kind, Skipped(reason)) for each in names]
     return ci_formats.junit_xml(suites)
 
 
 def _invariant_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
     """Return the JUnit test case for one invariant in one scope."""
-    case, trace = case_of(f"{law.name} [{law.clause}]", scope.name), report.trace
+    case, trace = junit_case(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
         text = (
             trace_report(scope, trace, scope.command)

@@ -99,7 +99,7 @@ class Simulating:
             say(f"  {hole} ended {counted(runs, 'run')}")
         if failure and trace:
             say(counterexamples.trace_report(failure, trace, failure.command))
-        for line in (*sampled.lines(), *([self.shard.notice()] if self.shard else ())):
+        for line in (*sampled.lines(), *([self.shard.partial_warning()] if self.shard else ())):
             say(line)
         totals = f"{counted(tally.runs, 'run')}, {counted(tally.acts, 'act')}"
         word = verdict if trace or sampled.is_complete else "unfinished"

@@ -133,7 +133,7 @@ class ClusterOptions:
         least = self.shard.total if self.shard else 1
         number = self.parts or max(least, math.ceil(self.count / RANGE))
         found = ranges_of(self.seed or "1", self.count, number)
-        return self.shard.share(found) if self.shard else found
+        return self.shard.own_units(found) if self.shard else found
 
     def check_sharing(self) -> None:
         """Raise CommandError if the seeds cannot be shared among workers or shards as requested."""
@@ -622,7 +622,7 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     if "unplayed" in report:
         yield f"unfinished: {counted(report['unplayed'], 'seed')} not played"
     if "shard" in report:
-        yield Shard(**report["shard"]).notice()
+        yield Shard(**report["shard"]).partial_warning()
 
 
 def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:

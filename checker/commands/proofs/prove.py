@@ -34,7 +34,7 @@ from malachi_model.checker.report.counterexamples import story
 from malachi_model.checker.report.explanations import searched_invariants as known_laws
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.search.verdict_cache import remove_oldest
+from malachi_model.checker.search.verdict_cache import prune_verdicts
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import complain, say
@@ -569,7 +569,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
     left = [name for name in names if name not in results]
     if left:
         complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
-        remove_oldest()
+        prune_verdicts()
     reasons: list[object] = []
     with output.progress_line() as show:
 

@@ -11,7 +11,12 @@ from malachi_model.checker.support.output import complain, progress_line, say, w
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.mutants import mutation_run
-from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of, sample_of, survivors
+from malachi_model.checker.tools.mutants.mutants import (
+    Mutant,
+    mutants_of,
+    sample_mutants,
+    survivors,
+)
 from malachi_model.checker.tools.mutants.mutation_run import ROOT, Plan, relevant_test_files
 
 
@@ -67,7 +72,7 @@ def mutants(
         raise CommandError("--resume needs a journal: give its file with --journal")
     plan = Plan(names, sample, seed, by, workers or min(2, cores()), max_seconds)
     if is_listed:
-        for mutant in sample_of(selected_mutants(plan), sample, seed):
+        for mutant in sample_mutants(selected_mutants(plan), sample, seed):
             say(f"{mutant.name}  {mutant.change}")
         return Exit.OK
     with progress_line() as show:
@@ -131,13 +136,15 @@ def exit_of(result: mutation_run.MutantScore) -> Exit:
 
 def is_conclusive(result: mutation_run.MutantScore) -> bool:
     """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
-    return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
+    return bool(result.with_verdict("killed")) or not (
+        result.with_verdict("raised") or result.new_survivors()
+    )
 
 
 def print_score(result: mutation_run.MutantScore) -> None:
     """Print the surviving mutants, then a row for each module, then the totals."""
-    reasons = result.reasons()
-    for mutant in result.of("survived"):
+    reasons = result.survivor_reasons()
+    for mutant in result.with_verdict("survived"):
         say(f"{mutant.name}  reference/{mutant.page.name}.py:{mutant.line}")
         say(f"  {mutant.change}")
         say(f"  {reasons.get(mutant.name, 'SURVIVES, and is not listed')}")
@@ -160,7 +167,7 @@ def print_score(result: mutation_run.MutantScore) -> None:
 
 def table_row(title: str, result: mutation_run.MutantScore, module: str | None) -> str:
     """Return the table row with the mutant counts of one module, or of all."""
-    counts = [len(result.of(each, module)) for each in ("killed", "survived", "raised")]
+    counts = [len(result.with_verdict(each, module)) for each in ("killed", "survived", "raised")]
     share = result.kill_rate(module)
     said = "-" if share is None else f"{share:.1%}"
     return f"{title:<14}{counts[0]:>8,}{counts[1]:>10,}{counts[2]:>8,}{said:>8}"

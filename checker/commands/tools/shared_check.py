@@ -191,7 +191,7 @@ class SharedRun(check_run.CheckRun):
             units += [(scope.name, each) for each in parts] if parts else [(scope.name, None)]
         records = check_run.CheckRun.records(self) if self.has_records else []
         units += dict.fromkeys((each.job.batch, None) for each in records)
-        own = self.shard.share(units)
+        own = self.shard.own_units(units)
         if not own:
             said = f"{self.shard} has nothing to search: use at most {counted(len(units), 'shard')}"
             raise CommandError(said, Exit.NOTHING)
@@ -369,7 +369,7 @@ class SharedRun(check_run.CheckRun):
     def notices(self) -> Iterator[str]:
         """Yield a warning that this shard has run only a part of the check."""
         if self.shard is not None:
-            yield self.shard.notice()
+            yield self.shard.partial_warning()
 
 
 @dataclass(slots=True)

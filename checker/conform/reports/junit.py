@@ -13,7 +13,7 @@ from malachi_model.checker.conform.reports.summary import (
     result_title,
 )
 from malachi_model.checker.conform.reports.terminal import failure_with_rerun
-from malachi_model.checker.support.ci_formats import case_of, junit_failure, junit_xml
+from malachi_model.checker.support.ci_formats import junit_case, junit_failure, junit_xml
 
 
 def write_junit(summary: Summary, path: Path) -> None:
@@ -23,10 +23,10 @@ def write_junit(summary: Summary, path: Path) -> None:
     cases = []
     if summary.unstarted:
         error = junit_failure(escape_text(summary.unstarted), "error/start")
-        cases.append(case_of("the adapter starts", "adapter", error, seconds=None))
+        cases.append(junit_case("the adapter starts", "adapter", error, seconds=None))
     if summary.interruption:
         facts["interrupted"] = summary.interruption
-        cases.append(case_of("every scenario is played", "run", Skipped(summary.interruption)))
+        cases.append(junit_case("every scenario is played", "run", Skipped(summary.interruption)))
     if summary.gaps:
         facts["not shown"] = escape_text("; ".join(summary.gaps))
     for number, group in enumerate(summary.causes, 1):
@@ -41,7 +41,7 @@ def write_junit(summary: Summary, path: Path) -> None:
 def _test_case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
     """Return the JUnit test case for the result of one scenario."""
     result = weighed.result
-    case = case_of(
+    case = junit_case(
         result.scenario.id, "+".join(result.scenario.reported_profiles), seconds=result.seconds
     )
     if weighed.is_expected and weighed.known is not None:

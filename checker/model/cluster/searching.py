@@ -11,7 +11,7 @@ from typing import Any
 
 from malachi_model.checker.model.cluster.space import Move, Space, State
 from malachi_model.checker.model.cluster.stepping import PLANE, Verdict
-from malachi_model.checker.search.evaluation import Evaluation, SearchSize, report_of
+from malachi_model.checker.search.evaluation import Evaluation, SearchSize, finish_and_report
 from malachi_model.checker.search.model import Model, StepLaw, Verdicts
 from malachi_model.checker.search.report import (
     STATES_BETWEEN_LOOKS,
@@ -180,11 +180,11 @@ class ClusterSearch:
         for case, times in self._cases.items():
             counts[case[0], self._said[case]] += times
         for (step, verdicts), times in counts.items():
-            tables.count(step, verdicts, times)
+            tables.record_verdicts(step, verdicts, times)
         tables.rule_calls = self.space.stepper.runs
         depth = len(self.starts) - 1 - (not self.layer)
         tally = SearchSize(len(self.parents), self._cases.total(), depth, self.starts)
-        return report_of(
+        return finish_and_report(
             tables,
             self.judges,
             tally,

@@ -13,7 +13,7 @@ from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, collector_paused
-from malachi_model.checker.search.verdict_cache import VerdictCache, remove_oldest
+from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdicts
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import map_in_workers
@@ -84,7 +84,7 @@ class Searches(ExitStack):
     def _recording_cache(self) -> VerdictCache | None:
         """The cache or None; the first access prunes it and starts to record calls."""
         if self._verdict_cache is not None:
-            remove_oldest()
+            prune_verdicts()
             self.enter_context(self._verdict_cache.recording_calls())
         return self._verdict_cache
 

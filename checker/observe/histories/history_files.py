@@ -160,7 +160,7 @@ def open_sources(
         for path, label in zip(paths, labels, strict=True):
             name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
             try:
-                kept = stack.enter_context(inputs.rereadable((copies or {}).get(path, path)))
+                kept = stack.enter_context(inputs.rereadable_path((copies or {}).get(path, path)))
             except UnreadableError as error:
                 raise HistoryError(f"{name} cannot be read: {error}") from None
             sources.append(HistoryFile(kept, name, brief if len(paths) > 1 else ""))

@@ -16,7 +16,7 @@ from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Ki
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.ci_formats import case_of, github_annotation, junit_failure
+from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
 from malachi_model.checker.support.exits import Exit
 
 RESULTS = {
@@ -176,9 +176,9 @@ def junit_report(result: LiveResult) -> str:
     reasons = [*result.caveats, *history_report.undecided_reasons(result.verdict)]
     doubts = escape_text("; ".join(reasons))
     errors = (junit_failure(escape_text(each), "error/run") for each in result.ran.problems)
-    cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
+    cases = [junit_case("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
-        cases.append(case := case_of(PROMISES[kind], "live"))
+        cases.append(case := junit_case(PROMISES[kind], "live"))
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
             shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])

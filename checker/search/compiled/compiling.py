@@ -49,7 +49,7 @@ INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
     "fetch": ("ab", f"{WORD}call void @llvm.prefetch(ptr %place, i32 0, i32 3, i32 1)\nret i64 0"),
     "shifted": ("ab", "%x = lshr i64 %a, %b\nret i64 %x"),
     "product": ("ab", "%x = mul i64 %a, %b\nret i64 %x"),
-    "lowest": ("a", "%x = call i64 @llvm.cttz(i64 %a, i1 true)\nret i64 %x"),
+    "lowest_bit": ("a", "%x = call i64 @llvm.cttz(i64 %a, i1 true)\nret i64 %x"),
     "min": ("ab", "%x = call i64 @llvm.smin(i64 %a, i64 %b)\nret i64 %x"),
     "max": ("ab", "%x = call i64 @llvm.smax(i64 %a, i64 %b)\nret i64 %x"),
     "floor": (
@@ -155,15 +155,15 @@ class FunctionTranslator:
             case ast.Break():
                 self._end_block(f"br label %{self._exits[-1]}")
             case ast.If(test, body, otherwise):
-                no, end = self._emit_branch(self._emit_truth(test)), self._fresh_name()
+                no, end = self._emit_branch(self._emit_is_nonzero(test)), self._fresh_name()
                 self._emit_block(body)
                 self.lines += [f"br label %{end}", f"{no}:"]
                 self._emit_block(otherwise)
                 self._begin_block(end)
             case ast.While(test, body, []):
                 head = self._begin_block(self._fresh_name())
-                self._exits.append(self._emit_branch(self._emit_truth(test)))
-                self._emit_loop(head, body)
+                self._exits.append(self._emit_branch(self._emit_is_nonzero(test)))
+                self._emit_loop_body(head, body)
             case ast.For(target, ast.Call(ast.Name("range"), [_] | [_, _] as bounds), body, []):
                 first, last = ["0", *map(self._emit_expr, bounds)][-2:]
                 counter, head = self._emit_temporary(first), self._begin_block(self._fresh_name())
@@ -171,11 +171,11 @@ class FunctionTranslator:
                 self._exits.append(self._emit_branch(self._emit(f"icmp slt i64 {now}, {last}")))
                 self.lines.append(f"store i64 {self._emit(f'add i64 {now}, 1')}, ptr {counter}")
                 self._emit_store(target, now)
-                self._emit_loop(head, body)
+                self._emit_loop_body(head, body)
             case _:
                 raise _unsupported_error(node)
 
-    def _emit_loop(self, head: str, body: Sequence[ast.stmt]) -> None:
+    def _emit_loop_body(self, head: str, body: Sequence[ast.stmt]) -> None:
         self._emit_block(body)
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 
@@ -214,7 +214,7 @@ class FunctionTranslator:
         cell, end = self._emit_temporary("0"), self._fresh_name()
         match node:
             case ast.IfExp(test, body, last):
-                no = self._emit_branch(self._emit_truth(test))
+                no = self._emit_branch(self._emit_is_nonzero(test))
                 self.lines.append(f"store i64 {self._emit_expr(body)}, ptr {cell}")
                 self.lines += [f"br label %{end}", f"{no}:"]
             case ast.BoolOp(operator, [*some, last]):
@@ -237,7 +237,7 @@ class FunctionTranslator:
         given = ", ".join(f"i64 {self._emit_expr(each)}" for each in arguments)
         return self._emit(f"call i64 @kernel.{name}({given})")
 
-    def _emit_truth(self, node: ast.expr) -> str:
+    def _emit_is_nonzero(self, node: ast.expr) -> str:
         return self._emit(f"icmp ne i64 {self._emit_expr(node)}, 0")
 
     def _emit_store(self, target: ast.expr, value: str) -> None:
@@ -249,6 +249,7 @@ class FunctionTranslator:
         return f"n.{next(self._numbers)}"
 
     def _emit(self, instruction: str) -> str:
+        """Append an IR instruction that assigns to a new register, and return that register."""
         register = f"%{self._fresh_name()}"
         self.lines.append(f"{register} = {instruction}")
         return register
@@ -272,6 +273,7 @@ class FunctionTranslator:
         return label
 
     def _end_block(self, instruction: str) -> None:
+        """End the current basic block with `instruction`, and begin a new one."""
         self.lines += [instruction, f"{self._fresh_name()}:"]
 
 

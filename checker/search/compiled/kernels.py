@@ -24,7 +24,7 @@ from malachi_model.checker.search.compiled.memory import (
     fetch,
     load,
     load_half,
-    lowest,
+    lowest_bit,
     product,
     shifted,
     store,
@@ -131,7 +131,7 @@ HASHES = 45
 It holds the hashes of states, and their positions in the hash index.
 """
 KEY = 46
-"""Index in a kernel's argument array: the bit pattern that `match` looks for in each state."""
+"""Index in a kernel's argument array: the bit pattern that `find_matches` seeks in a state."""
 SUCCESSORS = 47
 """Index in a kernel's argument array: scratch space for newly generated successor states."""
 ENTRIES = 48
@@ -329,7 +329,7 @@ def route_states(context: int, row: int, end: int) -> None:
             bits = odd if partition else odd ^ shifted(-1, 64 - size)
             out, taken = load(context, OUT + partition), load(context, OUT_COUNT + partition)
             while bits:
-                copy_state(out + taken * (WORDS * 8), row + lowest(bits) * (WORDS * 8))
+                copy_state(out + taken * (WORDS * 8), row + lowest_bit(bits) * (WORDS * 8))
                 taken += 1
                 bits &= bits - 1
             store(context, OUT_COUNT + partition, taken)
@@ -379,8 +379,8 @@ def expand(context: int) -> int:
         for turn in range(load(context, ASKERS)):
             enabled = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while enabled:
-                row = rows + (index + lowest(enabled)) * (WORDS * 8)
-                target = emit_successors(context, row, load(entries, lowest(enabled)), target)
+                row = rows + (index + lowest_bit(enabled)) * (WORDS * 8)
+                target = emit_successors(context, row, load(entries, lowest_bit(enabled)), target)
                 enabled &= enabled - 1
         route_states(context, made, target)
         index += size
@@ -412,7 +412,7 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
         enabled |= has_outcomes(information) << number
     enabled &= ~further
     while further:
-        number = lowest(further)
+        number = lowest_bit(further)
         place, row = load(entries, BLOCK + number), rows + number * (WORDS * 8)
         slot = find_slot_from(place, table, load(context, TABLE_LAST), row, mask, who)
         information = load(slot, WORDS)
@@ -423,7 +423,7 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
         further &= further - 1
     bits, outcomes = enabled, load(context, OUTCOMES)
     while bits:
-        fetch(outcomes + (load(entries, lowest(bits)) & START_MASK) * ((WORDS + 1) * 8), 0)
+        fetch(outcomes + (load(entries, lowest_bit(bits)) & START_MASK) * ((WORDS + 1) * 8), 0)
         bits &= bits - 1
     return enabled
 
@@ -433,7 +433,7 @@ def has_outcomes(information: int) -> bool:
     return information & (COUNT_MASK << COUNT) != 0
 
 
-def answer_misses(context: int) -> int:
+def expand_misses(context: int) -> int:
     """Generate the successors that `expand` skipped at cache misses, until a buffer fills.
 
     Call this once Python has cached them. It begins at the cache miss with index FIRST.
@@ -454,7 +454,7 @@ def answer_misses(context: int) -> int:
     return 0
 
 
-def collect(context: int) -> int:
+def reserve_misses(context: int) -> int:
     """Reserve a cache slot for each distinct miss while there is room, and list the new keys.
 
     Begins at the miss with index FIRST.
@@ -495,7 +495,7 @@ def reserve_slot(
     return 1
 
 
-def take_in(context: int) -> int:
+def insert_states(context: int) -> int:
     """Add the new input states to the visited set, from index FIRST until its index is full.
 
     To hide memory latency, the loop works on three states at once. It prefetches the index entry
@@ -592,7 +592,7 @@ def copy_state(target: int, row: int) -> None:
         store(target, j, load(row, j))
 
 
-def ask(context: int) -> int:
+def check_states(context: int) -> int:
     """Check a range of states against the cached results of the invariants and goals.
 
     Lists the cache misses, and the states that break an invariant or reach a goal. These states are
@@ -604,8 +604,8 @@ def ask(context: int) -> int:
         for turn in range(load(context, ASKERS)):
             hit = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while hit:
-                count_state(context, load(entries, lowest(hit)))
-                append_pair(context, HITS, HIT_COUNT, index + lowest(hit), 0)
+                count_state(context, load(entries, lowest_bit(hit)))
+                append_pair(context, HITS, HIT_COUNT, index + lowest_bit(hit), 0)
                 hit &= hit - 1
         index += size
     return 0
@@ -634,7 +634,7 @@ def tally_misses(context: int) -> int:
     return 0
 
 
-def deal(context: int) -> int:
+def distribute(context: int) -> int:
     """Distribute the states from index FIRST to LAST over two output buffers, by their hashes.
 
     There is one buffer for each half of the visited set.
@@ -644,7 +644,7 @@ def deal(context: int) -> int:
     return 0
 
 
-def index_log(context: int) -> int:
+def reindex_states(context: int) -> int:
     """Insert the visited states from index FIRST to LAST into a new hash index.
 
     States whose top hash bits differ from PORTION are left to another pass.
@@ -667,7 +667,7 @@ def index_log(context: int) -> int:
     return 0
 
 
-def rebuild(context: int) -> int:
+def rehash_cache(context: int) -> int:
     """Rehash the entries of an old result cache into a new one, dropping those with no result.
 
     ROWS holds the old cache's address, and LAST its number of slots.
@@ -686,7 +686,7 @@ def rebuild(context: int) -> int:
     return 0
 
 
-def match(context: int) -> int:
+def find_matches(context: int) -> int:
     """List the states from index FIRST to LAST whose masked bits equal a given pattern.
 
     The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
@@ -699,7 +699,7 @@ def match(context: int) -> int:
     return 0
 
 
-def trace_back(context: int) -> int:
+def find_parents(context: int) -> int:
     """List each state that has a successor in a set of target states, to rebuild a trace.
 
     The targets are passed in place of the visited set.
@@ -738,7 +738,7 @@ def leads_to_target(context: int, row: int, information: int) -> bool:
     return False
 
 
-def lay_out(context: int) -> int:
+def repack_states(context: int) -> int:
     """Repack states in a new bit layout, by copying each of their bit fields."""
     rows, last = load(context, ROWS), load(context, LAST)
     fields, count = load(context, FIELDS), load(context, FIELD_COUNT)
@@ -755,7 +755,7 @@ def lay_out(context: int) -> int:
     return 0
 
 
-def split(context: int) -> int:
+def list_step_keys(context: int) -> int:
     """List the keys of single steps that must be evaluated before their groups can be cached.
 
     A group of steps shares one cache entry, which is built from the entries of its steps. The
@@ -787,7 +787,7 @@ def split(context: int) -> int:
     return 0
 
 
-def compose(context: int) -> int:
+def compose_groups(context: int) -> int:
     """Build the new cache entries of groups of steps, by joining the outcomes of their steps.
 
     The argument IN points to the keys of these entries. The loop stops at an entry whose outcomes
@@ -839,7 +839,7 @@ def canonicalise(context: int) -> int:
     for partition in range(2):
         row = load(context, OUT + partition)
         for _ in range(load(context, OUT_COUNT + partition)):
-            least = least_image(context, row)
+            least = least_symmetric_state(context, row)
             taker = hash_of(least) & 1
             taken = load(context, CANONICAL_COUNT + taker)
             copy_state(load(context, CANONICAL + taker) + taken * (WORDS * 8), least)
@@ -853,19 +853,19 @@ def canonicalise(context: int) -> int:
     return 0
 
 
-def least_image(context: int, row: int) -> int:
+def least_symmetric_state(context: int, row: int) -> int:
     """Return the address of the smallest of a packed state and all its symmetric states."""
     least, image = row, load(context, IMAGE)
     exchange = load(context, EXCHANGES)
     for _ in range(load(context, EXCHANGE_COUNT)):
-        if is_less(exchange, row, least):
+        if is_less_permuted(exchange, row, least):
             permute_state(exchange, row, image)
             least = image
         exchange += load(context, EXCHANGE_WORDS) * 8
     return least
 
 
-def is_less(exchange: int, row: int, least: int) -> bool:
+def is_less_permuted(exchange: int, row: int, least: int) -> bool:
     """Return whether the state `row`, after a symmetry permutation, is less than `least`."""
     field = exchange + (WORDS + 1) * 8
     for _ in range(load(exchange, 0)):
@@ -892,19 +892,19 @@ def permute_state(exchange: int, row: int, image: int) -> None:
 
 CALLED = (
     expand,
-    answer_misses,
-    collect,
-    take_in,
-    ask,
+    expand_misses,
+    reserve_misses,
+    insert_states,
+    check_states,
     tally_misses,
-    deal,
-    index_log,
-    rebuild,
-    match,
-    trace_back,
-    lay_out,
-    split,
-    compose,
+    distribute,
+    reindex_states,
+    rehash_cache,
+    find_matches,
+    find_parents,
+    repack_states,
+    list_step_keys,
+    compose_groups,
     canonicalise,
 )
 """The entry points of the compiled code: the functions that Python calls."""

@@ -18,7 +18,7 @@ Field = tuple[int, int, int]
 """A bit field of a packed state: the index of its 64-bit word, its shift, and its mask."""
 
 
-def ids_in(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
+def ids_in_fields(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
     """Return the value ids that the given bit fields of a packed state hold."""
     return tuple([(words[word] >> shift) & kept for word, shift, kept in fields])
 
@@ -46,7 +46,7 @@ class BitLayout:
             words[word[part]] |= known << shift[part]
         return words
 
-    def row(self, ids: Sequence[int]) -> list[int]:
+    def pack_state(self, ids: Sequence[int]) -> list[int]:
         """Pack a whole state, given as one value id for each variable, into 64-bit words."""
         words = self.pack_ids(range(len(self.word)), ids)
         words[0] |= PRESENT
@@ -56,11 +56,11 @@ class BitLayout:
         """Return the bit fields in which a packed state stores the given state variables."""
         return [(self.word[part], self.shift[part], (1 << self.width[part]) - 1) for part in parts]
 
-    def ids(self, parts: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
+    def unpack_ids(self, parts: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
         """Extract the value ids of the given state variables from a packed state."""
-        return ids_in(words, self.fields(parts))
+        return ids_in_fields(words, self.fields(parts))
 
-    def holds(self, counts: Sequence[int]) -> bool:
+    def has_room_for(self, counts: Sequence[int]) -> bool:
         """Return whether each state variable `i` has enough bits for `counts[i]` values."""
         return all(count <= 1 << width for count, width in zip(counts, self.width, strict=True))
 

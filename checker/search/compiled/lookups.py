@@ -13,7 +13,7 @@ from zlib import crc32
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.compiled import kernels as k
-from malachi_model.checker.search.compiled.layout import BitLayout, ids_in
+from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields
 from malachi_model.checker.search.compiled.machinecode import Kernels, slot_words
 from malachi_model.checker.search.compiled.memory import WORD, Block
 from malachi_model.checker.search.compiled.partitions import Repacking, fields_between
@@ -61,13 +61,13 @@ class RuleEvaluator:
         guards = (step.guard.reads if step.guard else () for step in self.tables.model.steps)
         return [*self.tables.step_reads, *map(self.tables.positions_of, guards)]
 
-    def answer(self, who: int, words: Words) -> Records:
+    def evaluate(self, who: int, words: Words) -> Records:
         """Evaluate the step or guard number `who` on a packed state, and return packed outcomes.
 
         A guard gives one dummy outcome if it holds, and none otherwise.
         """
         is_guard, who = divmod(who, len(self._fields))
-        ids = ids_in(words, self._fields[who])
+        ids = ids_in_fields(words, self._fields[who])
         if is_guard:
             return NOTHING if self.tables.is_disabled(who, ids) else [0] * (len(words) + 1)
         changes = self._known.pop((who, ids), None)
@@ -94,6 +94,7 @@ class RuleEvaluator:
         self._fields = [layout.fields(reads) for reads in self.tables.step_reads]
 
     def _run_and_record(self, step: int, ids: Row) -> tuple[Update, ...]:
+        """Run a step on these value ids, and record the call and its outcomes for checkpoints."""
         self.calls.append(step)
         self.calls.extend(ids)
         changes = self.tables.run_step(step, ids)
@@ -126,12 +127,12 @@ class RuleEvaluator:
             place = end
         return True
 
-    def fits(self) -> bool:
+    def check_fit(self) -> bool:
         """Return whether every value id still fits its bit field; call it after each batch.
 
         If not, the latest outcomes are saved, to be packed again in a wider layout.
         """
-        fits = self.layout.holds([len(values) for values in self.tables.values])
+        fits = self.layout.has_room_for([len(values) for values in self.tables.values])
         if not fits:
             self._known |= {(step, ids): changes for step, ids, changes in self._fresh}
         self._fresh.clear()
@@ -163,13 +164,13 @@ class PredicateEvaluator:
         self._fields = [layout.fields(parts) for parts in self.reads]
         self._outcome = [0] * (layout.words + 1)
 
-    def answer(self, who: int, words: Words) -> Records:
+    def evaluate(self, who: int, words: Words) -> Records:
         """Evaluate the invariant group or goal number `who` on a state, and record the result.
 
         Returns one dummy outcome if an invariant is broken or the goal is reached, and otherwise
         none. Nothing is evaluated twice on the same values.
         """
-        ids = ids_in(words, self._fields[who])
+        ids = ids_in_fields(words, self._fields[who])
         key, goal, found = key_of(ids), who - len(self.laws), NOTHING
         if goal < 0:
             for place in self.laws[who]:
@@ -189,7 +190,7 @@ class PredicateEvaluator:
         self.judges.mark_reached(goal)
         return self._outcome
 
-    def fits(self) -> bool:
+    def check_fit(self) -> bool:
         """Return True: predicates create no new values, so the bit layout stays wide enough."""
         return True
 
@@ -205,10 +206,10 @@ FULL = 0.5
 class Evaluator(Protocol):
     """The interface through which Python computes the results that the compiled cache lacks."""
 
-    def answer(self, who: int, words: Words) -> Records:
+    def evaluate(self, who: int, words: Words) -> Records:
         """Return the outcomes of the step or predicate number `who` for the key `words`."""
 
-    def fits(self) -> bool:
+    def check_fit(self) -> bool:
         """Return whether the ids of all values created so far fit into a packed state."""
 
 
@@ -273,7 +274,7 @@ class ResultCache:
         while start < view[k.MISS_COUNT]:
             self.attach(context)
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = start, 0, MOST_KEYS
-            self.machine.collect(context.address)
+            self.machine.reserve_misses(context.address)
             start = view[k.NEXT]
             self.evaluate_keys(view[k.KEY_COUNT])
             self.grow_if_full(context)
@@ -294,7 +295,7 @@ class ResultCache:
     def evaluate_keys(self, count: int) -> None:
         """Compute and store the outcomes for the `count` new keys that compiled code listed."""
         words, stride = self.layout.words, self.layout.words + 2
-        flat, answer = self._keys.view[: count * stride].tolist(), self.answers.answer
+        flat, answer = self._keys.view[: count * stride].tolist(), self.answers.evaluate
         made, entries, start, most = list[int](), [], self._outcome_count, self.most
         for place in range(0, len(flat), stride):
             who = flat[place]
@@ -307,7 +308,7 @@ class ResultCache:
                 information |= (outcomes << k.COUNT) | start
                 start += outcomes
             entries.append(information)
-        if not self.answers.fits():
+        if not self.answers.check_fit():
             # An id that is too wide may not even fit into a word.
             raise LayoutFullError
         self._append_outcomes(array("Q", made))
@@ -332,11 +333,12 @@ class ResultCache:
         self._rehash(context, old, size)
 
     def _rehash(self, context: Block, old: Block, size: int) -> None:
+        """Insert the entries of the table `old`, which has `size` slots, into the current one."""
         view = context.view
         rows, last = view[k.ROWS], view[k.LAST]
         self.attach(context)
         view[k.ROWS], view[k.LAST] = old.address, size
-        self.machine.rebuild(context.address)
+        self.machine.rehash_cache(context.address)
         view[k.ROWS], view[k.LAST] = rows, last
 
     def change_layout(self, machine: Kernels, layout: BitLayout, context: Block) -> None:
@@ -345,10 +347,10 @@ class ResultCache:
         slots, stride = slot_words(layout.words), slot_words(old.words)
         moved = Repacking(fields_between(old, layout, beside=1))
         copied = Block(slots << self._bits)
-        moved.copy(machine, context, (self._slots.address, stride, size), (copied.address, slots))
+        moved.repack(machine, context, (self._slots.address, stride, size), (copied.address, slots))
         outcomes = Block(max(1, self._outcome_count) * 2 * (layout.words + 1))
         source = (self._outcomes.address, old.words + 1, self._outcome_count)
-        moved.copy(machine, context, source, (outcomes.address, layout.words + 1))
+        moved.repack(machine, context, source, (outcomes.address, layout.words + 1))
         self.machine, self.layout, self._outcomes = machine, layout, outcomes
         self._slots = Block(slots << self._bits)
         self._write_masks()
@@ -466,20 +468,21 @@ class GroupedCache(ResultCache):
         while view[k.NEXT] < count:
             steps.attach(self._context)
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = view[k.NEXT], 0, MOST_KEYS
-            self.machine.split(self._context.address)
+            self.machine.list_step_keys(self._context.address)
             if view[k.NEXT] == view[k.FIRST]:
                 steps.grow(self._context)
             steps.evaluate_keys(view[k.KEY_COUNT])
             steps.grow_if_full(self._context)
 
     def _compose_entries(self, count: int) -> None:
+        """Build `count` new group entries by joining the cached outcomes of their steps."""
         view, stride = self._context.view, self.layout.words + 1
         self._steps.attach(self._context)
         view[k.NEXT], view[k.MADE_COUNT] = 0, self._outcome_count
         while view[k.NEXT] < count:
             view[k.MADE], view[k.MADE_ROOM] = self._outcomes.address, self._outcomes.words // stride
             view[k.FIRST] = view[k.NEXT]
-            self.machine.compose(self._context.address)
+            self.machine.compose_groups(self._context.address)
             if view[k.NEXT] < count:
                 self._outcomes.ensure_size(self._outcomes.words + 1)
         self._outcome_count = view[k.MADE_COUNT]

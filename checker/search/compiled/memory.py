@@ -66,7 +66,7 @@ def shifted(value: int, bits: int) -> int:
     return (value & 0xFFFF_FFFF_FFFF_FFFF) >> bits
 
 
-def lowest(bits: int) -> int:
+def lowest_bit(bits: int) -> int:
     """Return the position of the lowest set bit. `bits` must not be 0."""
     return (bits & -bits).bit_length() - 1
 
@@ -103,6 +103,7 @@ class Block:
         return map_or_raise(size, lambda: mmap.mmap(-1, size, flags=ANONYMOUS))
 
     def _use_mapping(self, mapped: mmap.mmap) -> None:
+        """Make `mapped` the array's memory: set `view` and `address`, and ask for huge pages."""
         self._map = mapped
         if self._file is None and len(mapped) > HUGE and hasattr(mmap, "MADV_HUGEPAGE"):
             with suppress(OSError):  # a kernel may be built without them
@@ -123,11 +124,11 @@ class Block:
         if words <= self.words:
             return
         try:
-            self._extend(max(words, int(self.words * GROWTH)))
+            self._grow_to(max(words, int(self.words * GROWTH)))
         except MemoryError:
-            self._extend(words)
+            self._grow_to(words)
 
-    def _extend(self, words: int) -> None:
+    def _grow_to(self, words: int) -> None:
         if self._file is not None:
             self._use_mapping(self._map_memory(words))
         elif sys.platform == "linux":

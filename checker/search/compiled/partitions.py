@@ -65,7 +65,7 @@ class Repacking:
         self._fields = Block(self._count * FIELD)
         self._fields.put(0, [number for field in fields for number in field])
 
-    def copy(
+    def repack(
         self, machine: Kernels, context: Block, source: tuple[int, int, int], to: tuple[int, int]
     ) -> None:
         """Convert an array of packed states to the new bit layout.
@@ -77,7 +77,7 @@ class Repacking:
         view[k.ROWS], view[k.STRIDE], view[k.LAST] = source
         view[k.TO], view[k.TO_STRIDE] = to
         view[k.FIRST], view[k.FIELDS], view[k.FIELD_COUNT] = 0, self._fields.address, self._count
-        machine.lay_out(context.address)
+        machine.repack_states(context.address)
 
 
 WORD_BITS = 64
@@ -125,12 +125,12 @@ class Buffers:
         view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = view[k.MISS_COUNT] = view[k.HIT_COUNT] = 0
         self._tallies.put(0, [0] * self._askers)
 
-    def out(self, partition: int) -> tuple[int, int]:
+    def successors_for(self, partition: int) -> tuple[int, int]:
         """Return address and count of the successors buffered for one half of the visited set."""
         view = self.context.view
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
-    def hits(self) -> list[int]:
+    def matched_indices(self) -> list[int]:
         """Return the indices of the states that matched in the last compiled loop.
 
         For example, these are the states that break an invariant.
@@ -156,7 +156,7 @@ class Partition:
         self._hashes = Block(2 * k.BATCH)
 
     @property
-    def log(self) -> int:
+    def address(self) -> int:
         """The address of the array of visited states. It may change when the array grows."""
         return self._log.address
 
@@ -184,7 +184,7 @@ class Partition:
         while start < last:
             self.attach(view, portion)
             view[k.FIRST] = start
-            machine.take_in(context.address)
+            machine.insert_states(context.address)
             start, self.count = view[k.NEXT], view[k.LOG_COUNT]
             if start < last:
                 self._grow(machine)
@@ -201,7 +201,11 @@ class Partition:
         size = 1 << self._bits
         view[k.SEEN], view[k.SEEN_SHIFT] = self._seen.address, WORD_BITS - self._bits
         view[k.SEEN_LAST], view[k.SEEN_LIMIT] = size - 1, int(FULL * size)
-        view[k.LOG], view[k.LOG_COUNT], view[k.HASHES] = self.log, self.count, self._hashes.address
+        view[k.LOG], view[k.LOG_COUNT], view[k.HASHES] = (
+            self.address,
+            self.count,
+            self._hashes.address,
+        )
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
     def _grow(self, machine: Kernels) -> None:
@@ -216,7 +220,7 @@ class Partition:
             self.attach(view, portion)
             for first in range(0, self.count, PORTION):
                 view[k.FIRST], view[k.LAST] = first, min(first + PORTION, self.count)
-                machine.index_log(self._context.address)
+                machine.reindex_states(self._context.address)
                 self._log.release_ram()
             self._seen.release_ram()
 
@@ -225,15 +229,15 @@ class Partition:
         """The size of the hash index in bytes. Doubling the index needs this much more memory."""
         return HALF << self._bits
 
-    def growth_with(self, rows: int) -> int:
-        """Return the bytes that doubling the hash index takes if `rows` more overfill it, or 0."""
+    def index_growth(self, rows: int) -> int:
+        """Return the extra bytes that the hash index needs to take `rows` more states, or 0."""
         return self.index_bytes if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
-    def bytes_for(self, rows: int) -> int:
+    def estimate_bytes(self, rows: int) -> int:
         """Estimate the bytes that this half needs if the whole visited set has `rows` states."""
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
-    def reserve(self, rows: int) -> None:
+    def reserve_disk_space(self, rows: int) -> None:
         """Reserve disk space for this half of a visited set that has `rows` states in all.
 
         Raises OSError if the disk is full.
@@ -253,11 +257,11 @@ class Partition:
         self._log.release_ram()
         self._seen.release_ram()
 
-    def rows(self, start: int, end: int) -> memoryview:
+    def packed_bytes(self, start: int, end: int) -> memoryview:
         """Return the packed states from index `start` up to `end`, as bytes."""
         return self._log.view[start * self.words : end * self.words].cast("B")
 
-    def row(self, index: int) -> list[int]:
+    def state_at(self, index: int) -> list[int]:
         """Return the packed state with this index, as a list of 64-bit integers."""
         return self._log.view[index * self.words : (index + 1) * self.words].tolist()
 
@@ -277,12 +281,12 @@ def repack_into_halves(
     for start in range(0, count, buffers.rows):
         some = min(count - start, buffers.rows)
         place = address + start * stride * 8
-        move.copy(machine, buffers.context, (place, stride, some), (copied.address, words))
+        move.repack(machine, buffers.context, (place, stride, some), (copied.address, words))
         buffers.clear()
         view[k.ROWS], view[k.FIRST], view[k.LAST] = copied.address, 0, some
-        machine.deal(buffers.context.address)
+        machine.distribute(buffers.context.address)
         for number, partition in enumerate(partitions):
-            partition.add_states(machine, buffers.out(number))
+            partition.add_states(machine, buffers.successors_for(number))
     buffers.clear()
 
 
@@ -344,12 +348,12 @@ class RamBudget:
             return partitions
         if (
             self.is_spilled
-            or resident_bytes() + sum(each.bytes_for(rows) for each in partitions) > self.most
+            or resident_bytes() + sum(each.estimate_bytes(rows) for each in partitions) > self.most
         ):
             try:
                 self.spill(partitions)
                 for partition in partitions:
-                    partition.reserve(rows)
+                    partition.reserve_disk_space(rows)
             except OSError:
                 # In memory they are safe; the next look finds that there is no room.
                 self.is_spilled = False
@@ -363,14 +367,16 @@ class RamBudget:
         for number, partition in enumerate(partitions):
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
-    def stop_reason(self, partitions: Sequence[Partition], rows: int) -> StopReason | None:
+    def make_room_or_stop(self, partitions: Sequence[Partition], rows: int) -> StopReason | None:
         """Move states to files if needed; return why the search must stop, or None to go on.
 
         If memory is short, the visited states are first moved to files. `rows` is the most states
         that will be added before the next call.
         """
         if self.folder is None:
-            needed = resident_bytes() + sum(partition.growth_with(rows) for partition in partitions)
+            needed = resident_bytes() + sum(
+                partition.index_growth(rows) for partition in partitions
+            )
             return None if needed <= self.most else StopReason("memory", self._overrun_text(needed))
         if not self.is_spilled:
             growth = sum(partition.index_bytes for partition in partitions) + self.most // AT_HAND

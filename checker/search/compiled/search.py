@@ -16,7 +16,7 @@ from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.arrivals import skip_masks
-from malachi_model.checker.search.compiled.layout import BitLayout, ids_in, layout_for
+from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields, layout_for
 from malachi_model.checker.search.compiled.lookups import (
     SAMPLE,
     GroupedCache,
@@ -119,7 +119,7 @@ class Compiled:
             self._skipped.put(0, skip_masks(self.tables.step_reads, self.tables.step_writes))
         self._allocate(0)
         self._import_states(begun)
-        self._firsts, self._to = self.bounds[-1], self.ends()
+        self._firsts, self._to = self.bounds[-1], self.half_sizes()
         """The start and end of the states at the current depth that are still to be expanded."""
 
     @property
@@ -135,7 +135,7 @@ class Compiled:
     @property
     def depth(self) -> int:
         """The greatest depth (number of steps from the initial state) that the search reached."""
-        is_open = self.stopped_by is not None or self.ends() == self.bounds[-1]
+        is_open = self.stopped_by is not None or self.half_sizes() == self.bounds[-1]
         return len(self.bounds) - 1 - is_open
 
     def run(self, *, goes_on: bool = False) -> None:
@@ -146,7 +146,7 @@ class Compiled:
         if goes_on and not self._expand_layer():
             return
         while not self._check_last_layer() and not self.tables.breaches:
-            self._firsts, self._to = self.bounds[-1], self.ends()
+            self._firsts, self._to = self.bounds[-1], self.half_sizes()
             if self._firsts == self._to or not self._expand_layer():
                 return
 
@@ -167,15 +167,16 @@ class Compiled:
             self._keeps.put(step * words, kept)
 
     def _import_states(self, begun: Search) -> None:
+        """Pack the states that the Python search `begun` found, and add them to the visited set."""
         move, stride = Repacking(fields_from_ids(self.layout)), len(self.tables.names) + 1
         ends = [*begun.layers[1:], len(begun.rows)]
         for start, end in zip(begun.layers, ends, strict=True):
-            self.bounds.append(self.ends())
+            self.bounds.append(self.half_sizes())
             flat = array("q", chain.from_iterable((*row, 1) for row in begun.rows[start:end]))
             source = (flat.buffer_info()[0], stride, end - start)
             repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
 
-    def ends(self) -> Bounds:
+    def half_sizes(self) -> Bounds:
         """Return the number of states in each half of the visited set."""
         return tuple(partition.count for partition in self.partitions)
 
@@ -194,7 +195,7 @@ class Compiled:
     def _check_last_layer(self) -> bool:
         """Check the invariants on the deepest states, and return whether the search must end."""
         try:
-            return self._check_states(self.bounds[-1], self.ends())
+            return self._check_states(self.bounds[-1], self.half_sizes())
         except MemoryError as error:
             self._stop_exhausted(error)
             return True
@@ -210,16 +211,18 @@ class Compiled:
 
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check the states from `firsts` to `ends`, and return whether any breaks an invariant."""
-        self.judges.begin_layer()
+        self.judges.stop_costly_counts()
         laws = len(self.asked.laws)
         while firsts != ends:
             goals = [laws + goal for goal in self.judges.open_goals()]
             self.questions.active = [*range(laws), *goals]
-            firsts = self.run_kernel(self.questions, self.machine.ask, firsts, ends)
+            firsts = self.run_kernel(self.questions, self.machine.check_states, firsts, ends)
             for each in self.buffers:
                 self.questions.fill_misses(each.context)
                 self.questions.tally_misses(each.context)
-            self.judges.count(lambda goal: sum(each.count_of(laws + goal) for each in self.buffers))
+            self.judges.add_counts(
+                lambda goal: sum(each.count_of(laws + goal) for each in self.buffers)
+            )
         hit = sorted(self.asked.broken)
         self.judges.violations = {self.judges.law_places[who]: 0 for who in hit}
         return bool(hit)
@@ -232,7 +235,7 @@ class Compiled:
         ends: Bounds,
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
-        """Run `kernel` on one batch of states per half, after `prepare(half, argument array)`.
+        """Run a compiled loop on the next batch of states in each half of the visited set.
 
         The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
         batches begin.
@@ -250,7 +253,7 @@ class Compiled:
             view = each.context.view
             each.clear()
             lookups.attach(each.context)
-            view[k.ROWS], view[k.KEEPS] = self.partitions[number].log, self._keeps.address
+            view[k.ROWS], view[k.KEEPS] = self.partitions[number].address, self._keeps.address
             view[k.FIRST], view[k.LAST], view[k.NEXT] = firsts[number], lasts[number], lasts[number]
             view[k.OUT_MARGIN] = margin
             if prepare is not None:
@@ -269,7 +272,9 @@ class Compiled:
         if end - first < SAMPLE:
             return
         places, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
-        sample = [ids_in(self.partitions[0].row(place), fields) for place in places[:SAMPLE]]
+        sample = [
+            ids_in_fields(self.partitions[0].state_at(place), fields) for place in places[:SAMPLE]
+        ]
         self.steps = self.steps.regrouped(group_steps(self.tables.step_reads, sample))
         self.foreign, self._is_regrouped = len(self.bounds), True
 
@@ -280,7 +285,7 @@ class Compiled:
         while self._firsts != self._to:
             self.stopped_by = self.limits.passed(self.states) or self._memory_stop_reason()
             if self.stopped_by is not None:
-                return self._stop()
+                return self._end_unfinished()
             self._report_progress(sum(self._to) - sum(self.bounds[-1]))
             if self._keeper is not None and self._keeper.is_due():
                 self._write_checkpoint()
@@ -289,18 +294,18 @@ class Compiled:
                 self._run_round(counted)
             except KeyboardInterrupt:
                 self._transitions -= self.transitions - counted
-                self._stop()
+                self._end_unfinished()
                 raise
             except (OSError, MemoryError) as error:
                 self._transitions -= self.transitions - counted
                 self._stop_exhausted(error)
-                return self._stop()
+                return self._end_unfinished()
         self.bounds.append(self._to)
         self._ages.append((self.states, [len(values) for values in self.tables.values]))
         return True
 
     def _run_round(self, counted: int) -> None:
-        """Expand one batch of states. `counted` is the transition count to restore for a retry."""
+        """Expand one batch of states; if new values do not fit, widen the layout for a retry."""
         nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._to)
         self._lookups += (sum(nexts) - sum(self._firsts)) * len(self.steps.active)
         self._misses += sum(each.context.view[k.MISS_COUNT] for each in self.buffers)
@@ -311,7 +316,7 @@ class Compiled:
             self._transitions -= self.transitions - counted
             self._firsts, self._to = self._widen_layout(self._firsts, self._to)
 
-    def _stop(self) -> bool:
+    def _end_unfinished(self) -> bool:
         """End an unfinished search: write a checkpoint if enabled, and return False.
 
         The successors found so far become the last, incomplete layer of the search.
@@ -331,19 +336,21 @@ class Compiled:
 
     def _memory_stop_reason(self) -> str | None:
         """Spill states if needed; if the search must stop, warn and return `memory` or `disk`."""
-        stop = self._budget.stop_reason(self.partitions, PARTITIONS * self._room)
+        stop = self._budget.make_room_or_stop(self.partitions, PARTITIONS * self._room)
         if stop is None:
             return None
         self._say(stop.sentence)
         return stop.reason
 
     def _expand(self, context: int) -> None:
+        """Run the compiled loop that generates successors, on the argument array `context`."""
         self.machine.expand(context)
 
     def _expand_misses(self, context: int) -> None:
-        self.machine.answer_misses(context)
+        """Run the compiled loop that generates the successors skipped at cache misses."""
+        self.machine.expand_misses(context)
 
-    def images(self, row: Sequence[int]) -> Sequence[Sequence[int]]:
+    def symmetric_states(self, row: Sequence[int]) -> Sequence[Sequence[int]]:
         """Return the states symmetric to a packed state; without symmetry, only that state."""
         return (row,)
 
@@ -379,9 +386,9 @@ class Compiled:
         They must not move meanwhile, because the states of cache misses are read from them.
         """
         for number, partition in enumerate(self.partitions):
-            partition.make_room(sum(each.out(number)[1] for each in self.buffers))
+            partition.make_room(sum(each.successors_for(number)[1] for each in self.buffers))
         for partition, each in zip(self.partitions, self.buffers, strict=True):
-            each.context.view[k.ROWS] = partition.log
+            each.context.view[k.ROWS] = partition.address
 
     def _finish_round(self) -> None:
         """Generate the successors that were skipped at cache misses, and store the new ones."""
@@ -392,7 +399,7 @@ class Compiled:
                 view = each.context.view
                 self.steps.attach(each.context)
                 view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = 0
-                view[k.ROWS], view[k.FIRST] = partition.log, start
+                view[k.ROWS], view[k.FIRST] = partition.address, start
                 view[k.OUT_MARGIN] = sum(self.steps.most)
             size = sum(counts) - sum(waiting)
             self._on_both_halves(
@@ -404,7 +411,7 @@ class Compiled:
     def _store_new(self, number: int) -> None:
         """Add the buffered successors that are new to half `number` of the visited set."""
         for each in self.buffers:
-            self.partitions[number].add_states(self.machine, each.out(number))
+            self.partitions[number].add_states(self.machine, each.successors_for(number))
 
     def _widen_layout(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
         """Repack all states in a bit layout that has enough bits for every state variable.
@@ -429,9 +436,9 @@ class Compiled:
         """
         move, self.bounds = Repacking(fields_between(old, self.layout)), []
         for start, end in pairwise([*places, tuple(partition.count for partition in partitions)]):
-            self.bounds.append(self.ends())
+            self.bounds.append(self.half_sizes())
             for partition, first, last in zip(partitions, start, end, strict=True):
-                source = (partition.log + first * old.words * 8, old.words, last - first)
+                source = (partition.address + first * old.words * 8, old.words, last - first)
                 repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
         ends, firsts = self.bounds.pop(), self.bounds.pop()
         return firsts, ends
@@ -469,13 +476,13 @@ class Compiled:
             bounds=tuple(self.bounds),
             firsts=self._firsts,
             ends=self._to,
-            counts=self.ends(),
+            counts=self.half_sizes(),
             transitions=self.transitions,
             answer_sum=self._rules.checksum(),
         )
-        self._keeper.keep(
+        self._keeper.write_checkpoint(
             place,
-            lambda partition, start, end: self.partitions[partition].rows(start, end),
+            lambda partition, start, end: self.partitions[partition].packed_bytes(start, end),
             self._rules.calls,
         )
 
@@ -516,7 +523,7 @@ Hits = tuple[list[int], ...]
 NO_HITS: Hits = ([],) * PARTITIONS
 
 
-def trace_of(search: Compiled) -> Trace | None:
+def counterexample_of(search: Compiled) -> Trace | None:
     """Return a shortest counterexample; None if nothing is broken or repacking failed midway.
 
     Ties are broken by the order of the steps.
@@ -524,14 +531,14 @@ def trace_of(search: Compiled) -> Trace | None:
     breaches = tuple(search.tables.breaches)
     if search.is_torn or (not search.judges.violations and not breaches):
         return None
-    layers = list(pairwise([*search.bounds, search.ends()]))
+    layers = list(pairwise([*search.bounds, search.half_sizes()]))
     marked = [_violating_states(search, layers[-1]) if search.judges.violations else NO_HITS]
     for layer in layers[: search.foreign]:
         _cache_layer(search, layer)
     for number, layer in enumerate(reversed(layers[:-1])):
         hits = _predecessors(search, layer, marked[-1])
         for breach in breaches if number == 0 else ():
-            for step, read_ids in search.tables.input_images(breach.step, breach.read_ids):
+            for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
                 hits = _merge_hits(hits, _states_with(search, layer, step, read_ids))
         marked.append(hits)
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
@@ -545,7 +552,7 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
     """
     firsts, ends = layer
     while firsts != ends:
-        firsts = search.run_kernel(search.steps, search.machine.ask, firsts, ends)
+        firsts = search.run_kernel(search.steps, search.machine.check_states, firsts, ends)
         for buffers in search.buffers:
             search.steps.fill_misses(buffers.context)
 
@@ -553,7 +560,7 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
     """Return the states at one depth (`layer`) that break an invariant."""
     search.questions.active = list(range(len(search.asked.laws)))
-    return _matching_states(search, search.questions, search.machine.ask, layer)
+    return _matching_states(search, search.questions, search.machine.check_states, layer)
 
 
 def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
@@ -563,7 +570,7 @@ def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits)
         image
         for partition, hits in zip(search.partitions, targets, strict=True)
         for place in hits
-        for image in search.images(partition.row(place))
+        for image in search.symmetric_states(partition.state_at(place))
     ]
     rows = Block(len(images) * words)
     for number, image in enumerate(images):
@@ -575,7 +582,7 @@ def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits)
         table.attach(view)
         view[k.TO] = scratch[number].address
 
-    return _matching_states(search, search.steps, search.machine.trace_back, layer, prepare)
+    return _matching_states(search, search.steps, search.machine.find_parents, layer, prepare)
 
 
 def _states_with(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
@@ -588,7 +595,7 @@ def _states_with(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read
     def prepare(_number: int, view: memoryview) -> None:
         view[k.MASKS], view[k.KEY] = both.address, both.address + words * 8
 
-    return _matching_states(search, search.steps, search.machine.match, layer, prepare)
+    return _matching_states(search, search.steps, search.machine.find_matches, layer, prepare)
 
 
 def _no_arguments(_number: int, _view: memoryview) -> None:
@@ -608,7 +615,7 @@ def _matching_states(
     while firsts != ends:
         firsts = search.run_kernel(lookups, kernel, firsts, ends, prepare)
         for places, buffers in zip(found, search.buffers, strict=True):
-            places.extend(dict.fromkeys(buffers.hits()))
+            places.extend(dict.fromkeys(buffers.matched_indices()))
     return found
 
 
@@ -617,9 +624,10 @@ def _merge_hits(left: Hits, right: Hits) -> Hits:
 
 
 def _unpack_hits(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[Row]:
+    """Return the visited states at the indices `hits` (a list per half), as tuples of value ids."""
     parts = range(len(search.tables.names))
     return frozenset(
-        search.layout.ids(parts, partition.row(place))
+        search.layout.unpack_ids(parts, partition.state_at(place))
         for partition, places in zip(search.partitions, hits, strict=True)
         for place in places
     )

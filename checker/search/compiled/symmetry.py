@@ -51,11 +51,11 @@ class CompiledSymmetricSearch(Compiled):
         super()._expand_misses(context)
         self.machine.canonicalise(context)
 
-    def images(self, row: Sequence[int]) -> list[list[int]]:
+    def symmetric_states(self, row: Sequence[int]) -> list[list[int]]:
         """Return a packed state and all states that are symmetric to it."""
         layout = self.layout
-        ids = layout.ids(range(len(layout.word)), row)
-        return [layout.row(image) for image in self._closed.images(ids)]
+        ids = layout.unpack_ids(range(len(layout.word)), row)
+        return [layout.pack_state(image) for image in self._closed.symmetric_states(ids)]
 
 
 class SecondBuffers:
@@ -83,7 +83,7 @@ class RenamingTables:
     """
 
     def __init__(self, tables: ClosedTables, layout: BitLayout) -> None:
-        self._exchanges, self._layout = tables.exchanges, layout
+        self._exchanges, self._layout = tables.other_permutations, layout
         self._values = tables.values
         self._parts = range(len(tables.names))
         self._sizes = [1 << width for width in layout.width]
@@ -118,6 +118,7 @@ class RenamingTables:
         self._entered = counts
 
     def _pack_permutation(self, exchange: Permutation, number: int) -> list[int]:
+        """Encode a permutation as the integers that compiled code reads (see `k.EXCHANGES`)."""
         layout, stays = self._layout, self._stays
         fields: list[int] = []
         for target, source in enumerate(exchange.sources):

@@ -162,7 +162,7 @@ class Product:
         queue = deque([(first, *successors.nothing)])
         while wanted:
             row, inherited, moved = queue.popleft()
-            answers = successors.entries(row, inherited, moved)
+            answers = successors.outcomes_in(row, inherited, moved)
             for step, answer in ((at, each) for at, each in enumerate(answers) if each):
                 for signature, parting in answer.partings.items():
                     if groups.get(signature) in wanted:

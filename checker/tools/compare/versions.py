@@ -25,7 +25,7 @@ from zipfile import ZipFile
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, holds_sources, working_copy
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, has_sources, working_copy
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, PROBE, Sources, source_of
 from malachi_model.checker.tools.compare.results import error_line
@@ -258,7 +258,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
         return working_copy()
     if not name or NUMBERED.fullmatch(name):
         return None
-    if holds_sources(Path(name)):
+    if has_sources(Path(name)):
         return Path(name).resolve()
     commit = git("rev-parse", "--quiet", "--verify", "--end-of-options", f"{name}^{{commit}}")
     if commit.returncode == 1:

@@ -83,7 +83,7 @@ def connect_scheduler(address: str) -> Iterator["Scheduler"]:
         try:
             yield Scheduler(client, sources, patience)
         finally:
-            _clean_up(client.close, LEAVING_SECONDS)
+            _try_clean_up(client.close, LEAVING_SECONDS)
 
 
 class NoAnswerError(Exception):
@@ -116,7 +116,7 @@ def _call_with_timeout(
     return result.result()
 
 
-def _clean_up(function: Callable[..., Any], *given: object) -> None:
+def _try_clean_up(function: Callable[..., Any], *given: object) -> None:
     """Call a function of Dask that cleans up. The scheduler may be gone, so failure is ignored."""
     with suppress(Exception):
         _call_with_timeout(LEAVING_SECONDS, function, *given, is_last=True)
@@ -220,7 +220,7 @@ class Scheduler:
                     yield from ((at, each) for each in found)
         finally:
             self._progress = ""
-            _clean_up(self._client.cancel, list(waiting.values()))
+            _try_clean_up(self._client.cancel, list(waiting.values()))
         if self._trouble and not REQUEST.is_made:
             self._warn_once(f"work is missing: {self._trouble}")
 

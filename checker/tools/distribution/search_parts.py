@@ -77,7 +77,7 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
         depth=max(each.depth for each in reports),
         seconds=sum(each.seconds for each in reports),
         rule_calls=sum(each.rule_calls for each in reports),
-        laws=tuple(_merge_invariant(each, is_whole=not stops) for each in laws),
+        laws=tuple(_merge_invariant_reports(each, is_whole=not stops) for each in laws),
         dead_rules=() if stops else tuple(dead),
         layers=(),
         known=tuple(
@@ -86,7 +86,7 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
     )
 
 
-def _merge_invariant(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
+def _merge_invariant_reports(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
     """Merge the reports of one invariant from all parts."""
     cases = [each.cases for each in laws if each.cases is not None]
     met = [each.met for each in laws if each.met is not None]

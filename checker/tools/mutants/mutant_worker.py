@@ -205,7 +205,7 @@ class MutantServer:
         self.items = {item.nodeid: item for item in session.items}
         self.send_answer({"tests": list(self.items), "failed": session.testsfailed})
         for line in self.requests:
-            self.send_answer(run_in_fork(self.answer, json.loads(line)))
+            self.send_answer(run_in_fork(self.handle_request, json.loads(line)))
         return True
 
     def send_answer(self, answer: Answer) -> None:
@@ -213,7 +213,7 @@ class MutantServer:
         self.answers.write(json.dumps(answer) + "\n")
         self.answers.flush()
 
-    def answer(self, request: Request) -> Answer:
+    def handle_request(self, request: Request) -> Answer:
         """Answer one request, in a forked process.
 
         The request is to measure the coverage of tests or of a search, or to try a mutant.
@@ -231,25 +231,25 @@ class MutantServer:
         probing = CoverageProbes(modules_in(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
-            probing.start()
+            probing.reset()
             self.failures.raised.clear()
             begun = time.process_time()
             runtestprotocol(self.items[name], log=False, nextitem=None)
             seconds = time.process_time() - begun
             failed = bool(self.failures.raised)
-            reached = probing.reached()
+            reached = probing.executed_statements()
             found.append({"name": name, "seconds": seconds, "failed": failed, "reached": reached})
         return {"probed": found}
 
     def measure_scope(self, name: str) -> Answer:
         """Search a scope; return the time, whether the search failed, and the statements it ran."""
         probing = CoverageProbes(modules_in(self.root / "reference"))
-        probing.start()
+        probing.reset()
         begun = time.process_time()
         notice = scope_failure(_scope_named(name), 3600.0)
         seconds = time.process_time() - begun
         entry = {"name": name, "seconds": seconds, "failed": notice is not None}
-        return {"probed": [entry | {"reached": probing.reached()}]}
+        return {"probed": [entry | {"reached": probing.executed_statements()}]}
 
     def try_mutant(self, request: Request) -> Answer:
         """Install a mutant, run the requested tests and scopes, and return its verdict."""
@@ -296,6 +296,7 @@ def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer
 
 
 def _answer_or_error(action: Callable[[Request], Answer], request: Request) -> Answer:
+    """Return `action(request)`, or an answer with an `error` field if it raises."""
     try:
         return action(request)
     except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it

@@ -49,7 +49,7 @@ class Mutant:
     @property
     def source(self) -> str:
         """The source of the module with the mutation applied."""
-        return self.edit.applied(self.page.source)
+        return self.edit.apply_to(self.page.source)
 
     @property
     def line(self) -> int:
@@ -82,8 +82,8 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
     return tuple(found)
 
 
-def sample_of(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """Choose `count` mutants (None: all) by a hash of seed and name, which is stable over edits."""
+def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
+    """Choose `count` mutants (None: all) by a hash of seed and name, so edits barely change it."""
     ranked = sorted(mutants, key=lambda mutant: _sample_rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
@@ -94,6 +94,7 @@ def _sample_rank(mutant: Mutant, seed: int) -> bytes:
 
 
 def _module_mutants(page: Module) -> Iterator[Mutant]:
+    """Yield the named mutants of one module, without those that duplicate another."""
     for place, function, nodes, operators in _sections(page):
         seen = {_dedup_key(page, place, function, Edit(0, 0, ""))}
         counts: Counter[str] = Counter()
@@ -122,7 +123,7 @@ def changed_function(page: Module, function: Function, edit: Edit) -> str:
     start, end = page.start(function), page.end(function)
     margin = start - function.col_offset
     inner = Edit(edit.start - margin, edit.end - margin, edit.text)
-    return inner.applied(page.source[margin:end]) if edit.end else page.source[margin:end]
+    return inner.apply_to(page.source[margin:end]) if edit.end else page.source[margin:end]
 
 
 def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
@@ -181,7 +182,7 @@ class NoTypesError(CommandError):
     """Raised if mypy, which filters out ill-typed mutants, is missing or does not work."""
 
 
-def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
+def well_typed_names(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
     """Return the names of the mutants that pass mypy.
 
     Raises NoTypesError if mypy is missing, or reports an error in the reference itself.

@@ -29,8 +29,8 @@ from malachi_model.checker.tools.mutants.mutants import (
     Mutant,
     Survivor,
     outdated_survivors,
-    sample_of,
-    well_typed,
+    sample_mutants,
+    well_typed_names,
 )
 from malachi_model.checker.tools.mutants.patches import Probe, loads_cleanly, probe_of
 
@@ -65,7 +65,7 @@ class Journal:
                 path.write_text("", "utf-8")
             self.append_line("sources", sources)
 
-    def of(self, kind: Kind) -> list[Any]:
+    def entries(self, kind: Kind) -> list[Any]:
         """Return the content of all journal lines of one kind, oldest first."""
         return [said for each, said in self.lines if each == kind]
 
@@ -157,7 +157,7 @@ class Pool:
                 if stream is not None:
                     stream.close()
 
-    def ask(self, requests: Iterable[Request]) -> Iterator[tuple[Request, Answer]]:
+    def run_requests(self, requests: Iterable[Request]) -> Iterator[tuple[Request, Answer]]:
         """Distribute requests to idle workers, and yield each request with its answer."""
         waiting = iter(requests)
         with selectors.DefaultSelector() as selector:
@@ -293,7 +293,7 @@ class MutationRun:
         self.begun = time.monotonic()
         self.sites = self._select_mutants(tuple(mutants))
         self.found: dict[str, Mapping[str, Any]] = {
-            each["name"]: each for each in journal.of("tried")
+            each["name"]: each for each in journal.entries("tried")
         }
 
     def untried(self) -> list[Mutant]:
@@ -310,7 +310,7 @@ class MutationRun:
             names = {mutant.name: mutant for mutant in self.untried()}
             untried = self._untried_until_deadline()
             requests = (self._mutant_request(mutant, tests, scopes) for mutant in untried)
-            for request, answer in pool.ask(requests):
+            for request, answer in pool.run_requests(requests):
                 entry = {"name": request["name"], **answer}
                 self.journal.append_line("tried", entry)
                 self.found[entry["name"]] = entry
@@ -318,22 +318,22 @@ class MutationRun:
 
     def _select_mutants(self, mutants: tuple[Mutant, ...]) -> MutantSets:
         """Choose the mutants to try; in a new run, first find and journal the invalid ones."""
-        kept = self.journal.of("refused")
+        kept = self.journal.entries("refused")
         if not kept:
             self.show("checking the types of mutants")
             importable = [mutant for mutant in mutants if is_importable(mutant)]
-            typed = well_typed(importable, ROOT)
+            typed = well_typed_names(importable, ROOT)
             self.journal.append_line("refused", [m.name for m in mutants if m.name not in typed])
-            kept = self.journal.of("refused")
+            kept = self.journal.entries("refused")
         refused = frozenset(kept[0])
         named = [m for m in mutants if m.name not in refused and is_selected(m, self.plan.names)]
-        return MutantSets(mutants, refused, sample_of(named, self.plan.sample, self.plan.seed))
+        return MutantSets(mutants, refused, sample_mutants(named, self.plan.sample, self.plan.seed))
 
     def _measure_coverage(
         self, pool: Pool
     ) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
         """Measure, journal and return which tests, and which scopes, execute each statement."""
-        known = {each["name"] for each in self.journal.of("probed")}
+        known = {each["name"] for each in self.journal.entries("probed")}
         scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
         chunks = [tests[at : at + CHUNK] for at in range(0, len(tests), CHUNK)]
@@ -342,11 +342,11 @@ class MutationRun:
             requests += [{"search": name} for name in scopes]
         if self.plan.by != "check":
             requests += [{"probe": chunk} for chunk in chunks]
-        for done, (_, answer) in enumerate(pool.ask(requests)):
+        for done, (_, answer) in enumerate(pool.run_requests(requests)):
             self.show(f"asking what tests and searches reach: {done + 1} of {len(requests)}")
             for each in answer["probed"]:
                 self.journal.append_line("probed", each)
-        probed = self.journal.of("probed")
+        probed = self.journal.entries("probed")
         failed = [each["name"] for each in probed if each["failed"]]
         if failed:
             raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
@@ -445,7 +445,7 @@ def is_importable(mutant: Mutant) -> bool:
 
 
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Return whether `names` is empty, or has the mutant's name or its leading `:` parts."""
+    """Return whether `names` selects a mutant by its name or a prefix of it; empty selects all."""
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
@@ -505,7 +505,7 @@ class MutantScore:
         """The chosen mutants that were not tried before the run ended."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
 
-    def of(self, verdict: str, module: str | None = None) -> list[Mutant]:
+    def with_verdict(self, verdict: str, module: str | None = None) -> list[Mutant]:
         """Return the chosen mutants that have this verdict, in one module or in all."""
         return [
             mutant
@@ -516,20 +516,27 @@ class MutantScore:
 
     def kill_rate(self, module: str | None = None) -> float | None:
         """Return killed / (killed + survived), or None. Mutants that only raise are not counted."""
-        killed, survived = len(self.of("killed", module)), len(self.of("survived", module))
+        killed, survived = (
+            len(self.with_verdict("killed", module)),
+            len(self.with_verdict("survived", module)),
+        )
         return killed / (killed + survived) if killed + survived else None
 
     def modules(self) -> list[str]:
         """Return the names of the modules that the chosen mutants are in."""
         return sorted({mutant.page.name for mutant in self.sites.chosen})
 
-    def reasons(self) -> dict[str, str]:
+    def survivor_reasons(self) -> dict[str, str]:
         """Map each mutant in `survivors.toml` to the reason why it survives."""
         return {each.name: each.reason for each in self.listed}
 
-    def unlisted(self) -> list[Mutant]:
+    def new_survivors(self) -> list[Mutant]:
         """Return the surviving mutants that `survivors.toml` does not list."""
-        return [mutant for mutant in self.of("survived") if mutant.name not in self.reasons()]
+        return [
+            mutant
+            for mutant in self.with_verdict("survived")
+            if mutant.name not in self.survivor_reasons()
+        ]
 
     def problems(self) -> list[str]:
         """Return a line for each reason why the run fails; none unless tests and scopes ran.
@@ -540,7 +547,7 @@ class MutantScore:
         if not self.is_whole:
             return []
         others = outdated_survivors(self.listed, self.sites.mutants)
-        lines = [f"survives and is not listed: {each.name}" for each in self.unlisted()]
+        lines = [f"survives and is not listed: {each.name}" for each in self.new_survivors()]
         lines += [f"listed and no mutant, or another by now: {name}" for name in others]
         for each in self.listed:
             if each.name in self.sites.refused:
@@ -555,21 +562,21 @@ class MutantScore:
 
     def kill_counts(self) -> list[tuple[str, int]]:
         """Count the killed mutants by how they were caught, the most frequent way first."""
-        ways = Counter(self.found[mutant.name]["how"] for mutant in self.of("killed"))
+        ways = Counter(self.found[mutant.name]["how"] for mutant in self.with_verdict("killed"))
         return sorted(ways.items(), key=lambda pair: (-pair[1], pair[0]))
 
 
 def as_json(result: MutantScore, seed: int, problems: Sequence[str]) -> dict[str, object]:
     """Return the report of a mutation run as a JSON object."""
-    reasons = result.reasons()
+    reasons = result.survivor_reasons()
     return {
         "seed": seed,
         "sites": len(result.sites.mutants),
         "refused": len(result.sites.refused),
         "chosen": len(result.sites.chosen),
-        "killed": len(result.of("killed")),
-        "survived": len(result.of("survived")),
-        "raised": len(result.of("raised")),
+        "killed": len(result.with_verdict("killed")),
+        "survived": len(result.with_verdict("survived")),
+        "raised": len(result.with_verdict("raised")),
         "share": result.kill_rate(),
         "mutants": [
             {

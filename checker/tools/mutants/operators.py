@@ -28,7 +28,7 @@ class Edit:
     end: int
     text: str
 
-    def applied(self, source: str) -> str:
+    def apply_to(self, source: str) -> str:
         """Return the source with this edit applied."""
         return source[: self.start] + self.text + source[self.end :]
 
@@ -66,11 +66,11 @@ class Module:
         """Return the line number, from 1, of an index in the source."""
         return bisect_right(self._lines, place)
 
-    def replaced(self, node: ast.expr | ast.stmt, text: str) -> Edit:
+    def replacement(self, node: ast.expr | ast.stmt, text: str) -> Edit:
         """Return an edit that replaces a node with `text`."""
         return Edit(self.start(node), self.end(node), text)
 
-    def token(self, left: ast.expr, right: ast.expr, words: str) -> tuple[int, int]:
+    def operator_span(self, left: ast.expr, right: ast.expr, words: str) -> tuple[int, int]:
         """Return the start and end index of the operator `words` between two operands."""
         pattern = r"\s+".join(re.escape(word) for word in words.split())
         if words[0].isalpha():
@@ -83,7 +83,7 @@ class Module:
     @cached_property
     def functions(self) -> list[tuple[str, Function]]:
         """The module's functions and methods with their names; a method is named `Class.name`."""
-        return list(functions(self.tree))
+        return list(named_functions(self.tree))
 
     def function_around(self, node: ast.expr | ast.stmt) -> Function:
         """Return the function or method that contains a node."""
@@ -97,7 +97,7 @@ def last_line(function: Function) -> int:
     return function.end_lineno or function.lineno
 
 
-def functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
+def named_functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
     """Yield each function with its name, and each method with `Class.name`, in source order."""
     for node in tree.body:
         if isinstance(node, ast.FunctionDef):
@@ -178,7 +178,7 @@ def comparison_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
         pairs = pairwise([node.left, *node.comparators])
         for (left, right), operator in zip(pairs, node.ops, strict=True):
             written, others = COMPARED[type(operator)]
-            start, end = page.token(left, right, written)
+            start, end = page.operator_span(left, right, written)
             yield from (Edit(start, end, other) for other in others)
 
 
@@ -186,23 +186,23 @@ def connective_swapped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `and` to `or`, and `or` to `and`."""
     if isinstance(node, ast.BoolOp):
         other = "or" if isinstance(node.op, ast.And) else "and"
-        yield page.replaced(node, f"({f' {other} '.join(operands(page, node))})")
+        yield page.replacement(node, f"({f' {other} '.join(operand_texts(page, node))})")
 
 
 def operand_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a and b` to `a`, or to `b`."""
     if isinstance(node, ast.BoolOp):
         word = "and" if isinstance(node.op, ast.And) else "or"
-        for kept in without_each_item(operands(page, node)):
-            yield page.replaced(node, f"({f' {word} '.join(kept)})")
+        for kept in without_each_item(operand_texts(page, node)):
+            yield page.replacement(node, f"({f' {word} '.join(kept)})")
 
 
-def operands(page: Module, node: ast.BoolOp) -> list[str]:
+def operand_texts(page: Module, node: ast.BoolOp) -> list[str]:
     """Return the source of each operand of an `and` or `or`, including its parentheses."""
     word = "and" if isinstance(node.op, ast.And) else "or"
     start, texts = page.start(node), list[str]()
     for left, right in pairwise(node.values):
-        at, after = page.token(left, right, word)
+        at, after = page.operator_span(left, right, word)
         texts.append(page.source[start:at].strip())
         start = after
     return [*texts, page.source[start : page.end(node)].strip()]
@@ -224,23 +224,23 @@ def condition_negated(page: Module, node: ast.AST) -> Iterator[Edit]:
     match node:
         case ast.If(test=test) | ast.IfExp(test=test):
             if isinstance(test, ast.Call | ast.Name | ast.Attribute):
-                yield page.replaced(test, f"not {page.text(test)}")
+                yield page.replacement(test, f"not {page.text(test)}")
 
 
 def branch_taken(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a if c else b` to `a`, or to `b`."""
     if isinstance(node, ast.IfExp):
-        at, _ = page.token(node.body, node.test, "if")
-        _, after = page.token(node.test, node.orelse, "else")
-        yield page.replaced(node, f"({page.source[page.start(node) : at].strip()})")
-        yield page.replaced(node, f"({page.source[after : page.end(node)].strip()})")
+        at, _ = page.operator_span(node.body, node.test, "if")
+        _, after = page.operator_span(node.test, node.orelse, "else")
+        yield page.replacement(node, f"({page.source[page.start(node) : at].strip()})")
+        yield page.replacement(node, f"({page.source[after : page.end(node)].strip()})")
 
 
 def filter_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `for a in b if c` to `for a in b`."""
     if isinstance(node, ast.comprehension):
         for before, condition in pairwise([node.iter, *node.ifs]):
-            at, after = page.token(before, condition, "if")
+            at, after = page.operator_span(before, condition, "if")
             if not page.source[after : page.start(condition)].strip():
                 yield Edit(at, page.end(condition), "")
 
@@ -249,46 +249,46 @@ def sum_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a binary operation: `a + b` becomes `a - b`, or `a`."""
     if isinstance(node, ast.BinOp) and type(node.op) in COMPUTED:
         written, other = COMPUTED[type(node.op)]
-        start, end = page.token(node.left, node.right, written)
+        start, end = page.operator_span(node.left, node.right, written)
         yield Edit(start, end, other)
-        yield page.replaced(node, f"({page.source[page.start(node) : start].strip()})")
+        yield page.replacement(node, f"({page.source[page.start(node) : start].strip()})")
 
 
 def off_by_one(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate an integer by one: `1` becomes `2` or `0`, and `Offset(a)` becomes `Offset(a + 1)`."""
     match node:
         case ast.Constant(value=int(value)) if not isinstance(value, bool):
-            yield page.replaced(node, str(value + 1))
+            yield page.replacement(node, str(value + 1))
             if value:
-                yield page.replaced(node, str(value - 1))
+                yield page.replacement(node, str(value - 1))
         case ast.Call(func=ast.Name(id=name), args=[given]) if name in INTEGERS:
             if not isinstance(given, ast.Constant):
-                yield page.replaced(given, f"({page.text(given)}) + 1")
+                yield page.replacement(given, f"({page.text(given)}) + 1")
 
 
 def last_for_first(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate the index in `a[0]` to -1, and a negative index such as that in `a[-1]` to 0."""
     match node:
         case ast.Subscript(slice=ast.Constant(value=0) as place):
-            yield page.replaced(place, "-1")
+            yield page.replacement(place, "-1")
         case ast.Subscript(slice=ast.UnaryOp() as place):
-            yield page.replaced(place, "0")
+            yield page.replacement(place, "0")
 
 
 def word_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Flip a boolean constant, or swap a string in `WORDS`, such as `"hard"` to `"soft"`."""
     match node:
         case ast.Constant(value=bool(value)):
-            yield page.replaced(node, str(not value))
+            yield page.replacement(node, str(not value))
         case ast.Constant(value=str(value)) if value in WORDS:
-            yield page.replaced(node, f'"{WORDS[value]}"')
+            yield page.replacement(node, f'"{WORDS[value]}"')
 
 
 def min_for_max(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Swap `min` with `max`, and `any` with `all`."""
     match node:
         case ast.Call(func=ast.Name(id=name) as function) if name in TWINS:
-            yield page.replaced(function, TWINS[name])
+            yield page.replacement(function, TWINS[name])
 
 
 def order_reversed(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -301,7 +301,7 @@ def order_reversed(page: Module, node: ast.AST) -> Iterator[Edit]:
                 )
                 if len(node.args) == 1 and isinstance(node.args[0], ast.GeneratorExp):
                     given = f"({given})"
-                yield page.replaced(node, f"{page.text(node.func)}({given}, reverse=True)")
+                yield page.replacement(node, f"{page.text(node.func)}({given}, reverse=True)")
 
 
 def field_not_updated(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -313,23 +313,23 @@ def field_not_updated(page: Module, node: ast.AST) -> Iterator[Edit]:
     match node:
         case ast.Call(func=ast.Attribute(value=changed, attr=method), args=[_, *_]):
             if method in CHANGES:
-                yield page.replaced(node, page.text(changed))
+                yield page.replacement(node, page.text(changed))
         case ast.Call(func=ast.Name(id="replace"), args=[changed], keywords=[_]):
-            yield page.replaced(node, page.text(changed))
+            yield page.replacement(node, page.text(changed))
         case ast.Call(func=ast.Name(id=name), args=given, keywords=named):
             texts = [page.text(each) for each in given]
             texts += [
                 (f"{each.arg}=" if each.arg else "**") + page.text(each.value) for each in named
             ]
             for kept in list(without_each_item(texts))[len(given) :]:
-                yield page.replaced(node, f"{name}({', '.join(kept)})")
+                yield page.replacement(node, f"{name}({', '.join(kept)})")
 
 
 def union_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a tuple with a starred item by dropping one item: `(*a, b)` to `(*a,)` or `(b,)`."""
     if isinstance(node, ast.Tuple) and any(isinstance(each, ast.Starred) for each in node.elts):
         for kept in without_each_item([page.text(each) for each in node.elts]):
-            yield page.replaced(node, f"({', '.join(kept)},)")
+            yield page.replacement(node, f"({', '.join(kept)},)")
 
 
 def argument_swapped(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -352,7 +352,7 @@ def wrong_parameter(page: Module, node: ast.AST) -> Iterator[Edit]:
         }
         for name, written in types.items():
             if name != node.id and types.get(node.id) == written:
-                yield page.replaced(node, name)
+                yield page.replacement(node, name)
 
 
 def stale_value(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -373,7 +373,7 @@ def stale_value(page: Module, node: ast.AST) -> Iterator[Edit]:
         first = parameters[0].arg
         is_itself = isinstance(each, ast.Name) and each.id == first
         if not is_itself and isinstance(each, ast.Name | ast.Call | ast.Attribute):
-            yield page.replaced(each, first)
+            yield page.replacement(each, first)
 
 
 def wrong_member(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -383,11 +383,11 @@ def wrong_member(page: Module, node: ast.AST) -> Iterator[Edit]:
     """
     match node:
         case ast.Name(id="DONE", ctx=ast.Load()):
-            yield page.replaced(node, '"start"')
+            yield page.replacement(node, '"start"')
         case ast.Attribute(value=ast.Name(id=name), attr=member):
             other = MEMBERS.get(name, {}).get(member)
             if other is not None:
-                yield page.replaced(node, f"{name}.{other}")
+                yield page.replacement(node, f"{name}.{other}")
 
 
 def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
@@ -403,9 +403,9 @@ def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
     after = known[(known.index(name) + 1) % len(known)]
     for other in sorted({after, "Ok"} - {name}):
         if prefix and other != "Ok":
-            yield page.replaced(node, f"{prefix}.{other}()")
+            yield page.replacement(node, f"{prefix}.{other}()")
         elif other in imported:
-            yield page.replaced(node, f"{other}()")
+            yield page.replacement(node, f"{other}()")
 
 
 @cache
@@ -428,26 +428,26 @@ def fieldless_replies() -> tuple[str, ...]:
 def guard_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate an early exit, such as `if a: return b`, to `pass`."""
     if isinstance(node, ast.If) and not node.orelse and isinstance(node.body[-1], LEAVES):
-        yield page.replaced(node, "pass")
+        yield page.replacement(node, "pass")
 
 
 def condition_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate an `if` that is not an early exit, so that its body runs never, or always."""
     if isinstance(node, ast.If) and not isinstance(node.body[-1], LEAVES):
         if not node.orelse:
-            yield page.replaced(node, "pass")
-        yield page.replaced(node.test, f"({page.text(node.test)}) or bool(1)")
+            yield page.replacement(node, "pass")
+        yield page.replacement(node.test, f"({page.text(node.test)}) or bool(1)")
         if node.orelse:
-            yield page.replaced(node.test, f"({page.text(node.test)}) and bool(0)")
+            yield page.replacement(node.test, f"({page.text(node.test)}) and bool(0)")
 
 
 def step_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Remove a call statement, or an assignment to a name that already has a value."""
     match node:
         case ast.Expr(value=ast.Call()):
-            yield page.replaced(node, "pass")
+            yield page.replacement(node, "pass")
         case ast.Assign() | ast.AugAssign() if _is_reassignment(page.function_around(node), node):
-            yield page.replaced(node, "pass")
+            yield page.replacement(node, "pass")
 
 
 def _is_reassignment(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
@@ -470,7 +470,7 @@ def sum_assigned_otherwise(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a += b` to `a -= b`, and the reverse."""
     if isinstance(node, ast.AugAssign) and isinstance(node.op, ast.Add | ast.Sub):
         written, other = ("+=", "-=") if isinstance(node.op, ast.Add) else ("-=", "+=")
-        start, end = page.token(node.target, node.value, written)
+        start, end = page.operator_span(node.target, node.value, written)
         yield Edit(start, end, other)
 
 
@@ -524,7 +524,7 @@ def repeats_kept(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `set(a)` to `a`, which keeps duplicates."""
     match node:
         case ast.Call(func=ast.Name(id="set"), args=[given, *_]):
-            yield page.replaced(node, f"({page.text(given)})")
+            yield page.replacement(node, f"({page.text(given)})")
 
 
 Operator = Callable[[Module, ast.AST], Iterator[Edit]]

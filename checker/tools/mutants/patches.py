@@ -15,7 +15,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
-from malachi_model.checker.tools.mutants.operators import Module, functions
+from malachi_model.checker.tools.mutants.operators import Module, named_functions
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
@@ -34,15 +34,15 @@ def install_mutant(name: str, code: CodeType) -> None:
         old = vars(real).get(key)
         if isinstance(old, type) and old.__module__ == real.__name__:
             _patch_methods(old, new)
-        elif (function := function_of(old)) is not None:
+        elif (function := unwrap_function(old)) is not None:
             if function.__module__ == real.__name__:
-                _patch_function(function, function_of(new))
+                _patch_function(function, unwrap_function(new))
         elif isinstance(new, PLAIN) and old != new:
             _replace_constant(key, old, new)
     clear_caches()
 
 
-def function_of(value: object) -> FunctionType | None:
+def unwrap_function(value: object) -> FunctionType | None:
     """Unwrap a function, a property or a cached function to its plain function, or return None."""
     if isinstance(value, property):
         value = value.fget
@@ -60,10 +60,11 @@ def clear_caches() -> None:
 
 
 def _patch_methods(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the changed module has
+    """Give each method of the class `old` the code and defaults of its namesake in `new`."""
     for key, value in vars(new).items():
-        function = function_of(vars(old).get(key))
+        function = unwrap_function(vars(old).get(key))
         if function is not None:
-            _patch_function(function, function_of(value))
+            _patch_function(function, unwrap_function(value))
 
 
 def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
@@ -135,18 +136,18 @@ class CoverageProbes:
             vars(sys.modules[f"{REFERENCE}.{page.name}"])[HITS] = self.hits
             first += len(probes_of(page))
 
-    def start(self) -> None:
+    def reset(self) -> None:
         """Reset the record of which statements ran, and clear all function caches."""
         self.hits[:] = bytes(len(self.hits))
         clear_caches()
 
-    def reached(self) -> list[Probe]:
+    def executed_statements(self) -> list[Probe]:
         """Return (module name, line) of each statement that has run since `start`."""
         return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
 
 
 def _function_statements(tree: ast.Module) -> Iterator[ast.stmt]:
-    for _, function in functions(tree):
+    for _, function in named_functions(tree):
         yield from _nested_statements(function.body)
 
 
@@ -172,12 +173,13 @@ def _with_probes(page: Module, first: int) -> ast.Module:
     """
     tree = ast.parse(page.source)
     numbers = {id(node): first + place for place, node in enumerate(_function_statements(tree))}
-    for _, function in functions(tree):
+    for _, function in named_functions(tree):
         _insert_probes(function.body, numbers)
     return ast.fix_missing_locations(tree)
 
 
 def _insert_probes(body: list[ast.stmt], numbers: dict[int, int]) -> None:
+    """Insert a coverage marker before each statement that has an index in `numbers`, by `id`."""
     for node in list(body):
         if id(node) in numbers:
             (probe,) = ast.parse(f"{HITS}[{numbers[id(node)]}] = 1").body

@@ -85,7 +85,7 @@ class ClauseRow:
         """The names of the defects and of the mutant that break the clause."""
         return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
 
-    def holes(self) -> Iterator[str]:
+    def missing_links(self) -> Iterator[str]:
         """Yield a message for each link that the clause lacks: to code, to a test, or to a defect.
 
         A mutant may replace the defect. Either must break the clause, which shows that the clause
@@ -100,13 +100,13 @@ class ClauseRow:
 
 
 def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
-    """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
+    """Return each clause with its code, tests, invariants and defects. Needs a git checkout."""
     require_checkout("spec --trace", root)
     return available_rows(root)
 
 
 def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
-    """Return a row for each clause, in order. In an installed package, no row lists a test."""
+    """Return each clause with its code, tests, invariants and defects; no tests if installed."""
     code, tests = code_by_clause(root), citing_tests_by_clause(root)
     laws = invariants_by_clause(root)
     defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
@@ -129,7 +129,7 @@ def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ..
     Outdated entries of `breaking.toml` count as gaps too.
     """
     return (
-        *(hole for row in table for hole in row.holes()),
+        *(hole for row in table for hole in row.missing_links()),
         *undefined_clauses(cited_anywhere(root), {row.clause.id for row in table}),
         *unmentioned_names(tuple(row.clause for row in table)),
         *stale_entries(root),
@@ -213,7 +213,7 @@ def cited_clauses(changed: SourcePlace) -> list[str]:
 
 
 def stale_entries(root: Path = ROOT) -> Iterator[str]:
-    """Yield a message for each outdated entry of `breaking.toml`, without running tests."""
+    """Yield a message for each entry of `breaking.toml` whose mutant or test no longer fits."""
     mutants = {each.name: each for each in mutants_of(root / "reference")}
     code, tests = code_by_clause(root), citing_tests_by_clause(root)
     for each in listed_mutants():
@@ -267,7 +267,7 @@ def recheck_mutants(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tup
             for each in kept.values()
             if each.mutant in mutants and each.test in pool.tests
         )
-        seen = {asked["name"]: answer["verdict"] for asked, answer in pool.ask(requests)}
+        seen = {asked["name"]: answer["verdict"] for asked, answer in pool.run_requests(requests)}
     for each in kept.values():
         yield each, seen.get(each.clause) == "killed"
 
@@ -305,7 +305,7 @@ def _first_killed(
     """Return an entry for the first of the mutants that one of the tests kills, or None."""
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
-        ((_, answer),) = pool.ask([mutant_request(mutant, tests, mutant.name)])
+        ((_, answer),) = pool.run_requests([mutant_request(mutant, tests, mutant.name)])
         if answer["verdict"] == "killed":
             return Breaker(clause, mutant.name, mutant.change, answer["by"])
     return None
@@ -418,7 +418,9 @@ Form = Literal["text", "json", "markdown", "html"]
 def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
     """Print the traceability table for the named clauses, or all. A missing link fails the run."""
     table = rows_for(wanted)
-    missing = table_gaps(table) if not wanted else tuple(h for row in table for h in row.holes())
+    missing = (
+        table_gaps(table) if not wanted else tuple(h for row in table for h in row.missing_links())
+    )
     match form:
         case "text":
             say(as_text(table, missing))
@@ -432,7 +434,7 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
 
 
 def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
-    """Return the rows of the named chapters, clauses or functions, or all. Raises CommandError."""
+    """Return the traceability rows of the named chapters, clauses or functions; by default all."""
     table = clause_rows()
     for name in wanted:
         if not find(name).clauses:

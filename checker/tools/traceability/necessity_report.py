@@ -83,7 +83,7 @@ class NecessityRow:
         return () if self.tried is None else tuple(self.tried.problems())
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """A line that names the defect that only this invariant catches, or says why not."""
         if self.entry is None:
             return "NOT LISTED"
@@ -135,10 +135,10 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 def necessity_lines(
     rows: Sequence[NecessityRow], wrong: Sequence[str], standing: Sequence[Exempt]
 ) -> Iterator[str]:
-    """Yield the report of `defects --only`: rows, problems (`wrong`), exemptions (`standing`)."""
+    """Yield the text report of `defects --only`: each invariant, problems, exemptions, totals."""
     for row in rows:
         yield f"[{row.law.clause}] {row.law.name}"
-        yield f"  {row.words}"
+        yield f"  {row.description}"
     yield from (f"  {each}" for each in wrong)
     for why in dict.fromkeys(each.why for each in standing):
         yield f"apart, for {why}:"
@@ -169,7 +169,7 @@ def rewrite_necessity() -> Exit:
 
 
 def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
-    """Return `find_entry`'s result in a tuple, since a bare None would mean "interrupted"."""
+    """Look for the only invariant that catches a defect; wrap the result, which may be None."""
     return (necessity.find_entry(*task),)
 
 
@@ -184,7 +184,7 @@ class NegationResult:
     states: int
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """The result as a phrase for the text report."""
         if self.steps is None:
             return f"NOT CAUGHT in {self.scope}"
@@ -208,7 +208,7 @@ def report_negations(names: Sequence[str], form: str) -> Exit:
         write_json("defects", content | {"negated": [asdict(each) for each in fallen]})
     else:
         for each in fallen:
-            say(f"{each.law}: {each.words}")
+            say(f"{each.law}: {each.description}")
         say(f"{counted(len(fallen), 'invariant')} negated, {len(standing)} of them not broken")
     if standing:
         return Exit.BROKEN

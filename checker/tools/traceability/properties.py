@@ -46,7 +46,7 @@ class Guarantee:
         """The kinds of checks that cover this property, in the order of `KINDS`."""
         return tuple(kind for kind in KINDS if self.by.get(kind))
 
-    def holes(self) -> Iterator[str]:
+    def coverage_gaps(self) -> Iterator[str]:
         """Yield a message if the property has no check, or is about liveness and only tested."""
         if not self.kinds:
             yield f"{self.name}: nothing checks it"
@@ -135,6 +135,6 @@ def report_properties(wanted: Sequence[str], form: str) -> Exit:
     if unknown:
         raise CommandError(f"{unknown[0]} is not a property: they are S1 to S38 and P1 to P10")
     chosen = [each for each in kept if not names or each.name in names]
-    missing = [hole for each in chosen for hole in each.holes()]
+    missing = [hole for each in chosen for hole in each.coverage_gaps()]
     say("\n".join([as_text(chosen), *missing]))
     return Exit.BROKEN if missing else Exit.OK

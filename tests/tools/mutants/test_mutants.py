@@ -17,9 +17,9 @@ from malachi_model.checker.tools.mutants.mutants import (
     Survivor,
     mutants_of,
     outdated_survivors,
-    sample_of,
+    sample_mutants,
     survivors,
-    well_typed,
+    well_typed_names,
 )
 from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
@@ -155,12 +155,12 @@ def test_names_are_unique_and_each_is_another_program() -> None:
 
 
 def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
-    some = sample_of(ALL, 300, seed=0)
+    some = sample_mutants(ALL, 300, seed=0)
 
-    without = sample_of([mutant for mutant in ALL if mutant != some[0]], 299, seed=0)
+    without = sample_mutants([mutant for mutant in ALL if mutant != some[0]], 299, seed=0)
 
     assert without == some[1:]
-    assert sample_of(ALL, 300, seed=1) != some
+    assert sample_mutants(ALL, 300, seed=1) != some
 
 
 def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
@@ -178,7 +178,7 @@ def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
     (tmp_path / "spec" / "nothing.py").touch()
     (tmp_path / "pyproject.toml").write_text("[tool.mypy]\nstrict = true\n", "utf-8")
 
-    passed = well_typed(made, tmp_path)
+    passed = well_typed_names(made, tmp_path)
 
     refused = [mutant.source for mutant in made if mutant.name not in passed]
     assert refused
@@ -194,7 +194,7 @@ def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path,
     (tmp_path / "pyproject.toml").write_text("", "utf-8")
 
     with golden.raises("mutants", NoTypesError):
-        well_typed(made, tmp_path)
+        well_typed_names(made, tmp_path)
 
 
 def test_a_constant_that_breaks_its_module_does_not_import(tmp_path: Path) -> None:
@@ -222,7 +222,7 @@ def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
     again = Journal(path, "these", resume=True)
     again.append_line("tried", {"name": "c"})
 
-    assert Journal(path, "these", resume=True).of("tried") == [{"name": "a"}, {"name": "c"}]
+    assert Journal(path, "these", resume=True).entries("tried") == [{"name": "a"}, {"name": "c"}]
 
 
 def test_a_journal_of_other_sources_is_refused(tmp_path: Path, golden) -> None:

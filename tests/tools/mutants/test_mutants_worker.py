@@ -98,9 +98,9 @@ def test_probes_say_which_statements_ran() -> None:
 
     def reached(_: object) -> Answer:
         probing = CoverageProbes(modules_in(ROOT / "reference"))
-        probing.start()
+        probing.reset()
         store.fence(store.Log(Offset(0)))
-        return {"reached": [list(probe) for probe in probing.reached()]}
+        return {"reached": [list(probe) for probe in probing.executed_statements()]}
 
     lines = run_in_fork(reached, {})["reached"]
 
@@ -117,7 +117,7 @@ def tried(pool: Pool, mutant: Mutant, scopes: list[tuple[str, float]]) -> Answer
         "tests": [(name, 10.0) for name in pool.tests],
         "scopes": scopes,
     }
-    ((_, answer),) = pool.ask([request])
+    ((_, answer),) = pool.run_requests([request])
     return answer
 
 
@@ -143,7 +143,7 @@ def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
     request: dict[str, Any] = {"name": "", "module": "rolling", "source": endless.source}
     request |= {"tests": [(name, 0.2) for name in pool.tests], "scopes": []}
 
-    ((_, answer),) = pool.ask([request])
+    ((_, answer),) = pool.run_requests([request])
 
     assert (answer["verdict"], answer["how"]) == ("raised", "time")
 
@@ -174,7 +174,7 @@ def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
 
 def test_what_a_server_cannot_do_ends_the_run(pool: Pool, golden) -> None:
     with golden.raises("mutants", PoolError):
-        list(pool.ask([{"probe": ["no such test"]}]))
+        list(pool.run_requests([{"probe": ["no such test"]}]))
 
 
 @pytest.mark.slow

@@ -23,7 +23,7 @@ def kept() -> tuple[Guarantee, ...]:
 @pytest.mark.slow
 def test_every_property_is_kept(kept: tuple[Guarantee, ...]) -> None:
     assert [each.name for each in kept] == list(properties())
-    assert [hole for each in kept for hole in each.holes()] == []
+    assert [hole for each in kept for hole in each.coverage_gaps()] == []
 
 
 def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Guarantee, ...]) -> None:
@@ -36,8 +36,8 @@ def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Guarant
 def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], golden) -> None:
     first, progress = kept[0], kept[-1]
 
-    golden("spec", list(replace(first, by={}).holes()), "S1")
-    golden("spec", list(replace(progress, by={"pinned": ("a test",)}).holes()), "P10")
+    golden("spec", list(replace(first, by={}).coverage_gaps()), "S1")
+    golden("spec", list(replace(progress, by={"pinned": ("a test",)}).coverage_gaps()), "P10")
 
 
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:

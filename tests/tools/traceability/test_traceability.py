@@ -52,7 +52,7 @@ def test_a_clause_that_loses_its_code_its_tests_or_its_breakers_is_named(
     for row in table[::12]:
         bare = replace(row, code=(), tests=(), defects=(), mutant=None)
 
-        holes = list(bare.holes())
+        holes = list(bare.missing_links())
         assert [hole.partition(": ")[0] for hole in holes] == [row.clause.id] * 3
         said.add(tuple(hole.partition(": ")[2] for hole in holes))
     (same,) = said
