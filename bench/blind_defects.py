@@ -3,39 +3,37 @@
     python -m bench.blind_defects [--only-runs] [NAME...]
 
 Each defect of `blind_defects.toml` is made as an edit of a copy of the source. Only a broken
-invariant counts, and no changed number. The random runs of `check` go first, as they end at the
-first violation; if they pass, the whole `check` runs.
+invariant counts, and no changed number.
 """
 
 import argparse
 import json
-import os
-import shutil
-import subprocess
-import sys
 import time
 import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-ROOT = Path(__file__).resolve().parent.parent
+from bench.checkouts import Checkout
+
 DEFECTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))["defect"]
 
 
-def broken_invariant(copy: Path, *command: str) -> str:
+def text_with(defect: dict[str, str], root: Path) -> str:
+    """Return the text of a defect's file with the defect in it. Exits if it no longer fits."""
+    text = (root / defect["file"]).read_text("utf-8")
+    if text.count(defect["old"]) != 1:
+        said = f"{defect['name']} no longer fits {defect['file']}"
+        raise SystemExit(said)
+    return text.replace(defect["old"], defect["new"])
+
+
+def broken_invariant(copy: Checkout, *command: str) -> str:
     """Run a command on a copy of the source, and return where which invariant breaks, if any."""
-    done = subprocess.run(
-        [sys.executable, "-m", "malachi_model.checker", *command, "--format", "json"],
-        env=os.environ | {"PYTHONPATH": str(copy / "src")},
-        cwd=copy,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    report = json.loads(done.stdout or "{}")
+    report = json.loads(copy.run(*command, "--format", "json").stdout or "{}")
     for each in report.get("scopes", [report]):
         if "trace" in each:
-            where = each.get("name") or f"seed {report['sampled']['failing_seed']}"
+            seed = report.get("sampled", {}).get("failing_seed")
+            where = each["name"] if seed is None else f"seed {seed}"
             return f"{each['trace']['law']['name']} in {where}"
     return ""
 
@@ -46,21 +44,16 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--only-runs", action="store_true", help="leave out the searches")
     given, results = parser.parse_args(), []
-    for defect in (each for each in DEFECTS if each["name"] in given.names or not given.names):
-        with TemporaryDirectory() as folder:
-            copy, begun = Path(folder), time.monotonic()
-            for part in ("src", "spec", "reference", "checker"):
-                shutil.copytree(ROOT / part, copy / part, symlinks=True)
-            text = (copy / defect["file"]).read_text("utf-8")
-            if text.count(defect["old"]) != 1:
-                parser.error(f"{defect['name']} no longer fits {defect['file']}")
-            (copy / defect["file"]).write_text(text.replace(defect["old"], defect["new"]), "utf-8")
-            found = broken_invariant(copy, "simulate", "--repaired")
-            if not (found or given.only_runs):
-                found = broken_invariant(copy, "check")
-        results.append(bool(found))
-        spent = time.monotonic() - begun
-        print(f"{defect['name']:<40} {spent:5.0f} s  {found or 'MISSED'}", flush=True)
+    command = ("simulate", "--repaired") if given.only_runs else ("check", "-x")
+    with TemporaryDirectory() as folder:
+        copy = Checkout(Path(folder))
+        for defect in (each for each in DEFECTS if each["name"] in given.names or not given.names):
+            begun = time.monotonic()
+            with copy.edited(defect["file"], text_with(defect, copy.root)):
+                found = broken_invariant(copy, *command)
+            results.append(bool(found))
+            spent = time.monotonic() - begun
+            print(f"{defect['name']:<40} {spent:5.0f} s  {found or 'MISSED'}", flush=True)
     print(f"{sum(results)} of {len(results)} caught")
 
 

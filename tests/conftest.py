@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.support import edits
 from tests.support import sharing
 from tests.support.ordering import rank_by_changes
 from tests.support.sampling import mark_slow_cases
@@ -53,6 +54,13 @@ def folder_of_shared_searches(request, tmp_path_factory):
 def without_random_runs() -> Iterator[None]:
     """A `check` in this process plays no random runs, unless a test asks for some."""
     with patch.dict(check_run.RUNS, dict.fromkeys(check_run.RUNS, 0)):
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def without_uncommitted_edits() -> Iterator[None]:
+    """A `check` in this process prints the same, whatever the developer has not yet committed."""
+    with patch.object(edits, "since_last_commit", list):
         yield
 
 

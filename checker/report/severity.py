@@ -17,21 +17,6 @@ class Severity(IntEnum):
     STANDSTILL = 3
     NONE = 4
 
-    @property
-    def sentence(self) -> str:
-        """A description of the harm, for display."""
-        return SENTENCES[self]
-
-
-SENTENCES: Mapping[Severity, str] = MappingProxyType(
-    {
-        Severity.LOSS: "Acknowledged records can be lost.",
-        Severity.DISORDER: "Records can share an offset, come twice or come out of order.",
-        Severity.MISREADING: "Readers can be given a wrong answer.",
-        Severity.STANDSTILL: "Produces or reads can come to a halt.",
-        Severity.NONE: "The protocol is not kept; what it costs users depends on what follows.",
-    }
-)
 
 PROPERTIES: Mapping[Severity, tuple[str, ...]] = MappingProxyType(
     {

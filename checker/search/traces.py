@@ -73,7 +73,7 @@ def confirm_violation(model: Model, trace: Trace, broken: Law | StepLaw) -> None
     states = confirm_moves(model, trace)
     last = trace.moves[-1].step if trace.moves else None
     step = next((step for step in model.steps if step.name == last), None)
-    if _holds_at_the_end(broken, trace, step, states[-2 if trace.moves else -1]):
+    if holds_at_the_end(broken, trace, step, states[-2 if trace.moves else -1]):
         raise InternalError(
             f"{model.name}: {broken.name} holds at the end of the trace, but should be broken"
         )
@@ -81,18 +81,11 @@ def confirm_violation(model: Model, trace: Trace, broken: Law | StepLaw) -> None
 
 def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
     """Verify each move of a trace against the rules, and return all its states in order."""
-    steps = {step.name: step for step in model.steps}
     states = [model.initial]
     if dict(trace.initial) != dict(model.initial):
         raise InternalError(f"{model.name}: the trace does not begin in the initial state")
     for number, move in enumerate(trace.moves, 1):
-        step, state = steps[move.step], states[-1]
-        answers = [
-            {**state, **dict(zip(step.writes, outcome.values, strict=True))}
-            for outcome in run_rule(step, [state[name] for name in step.reads])
-            if outcome.label == move.label
-        ]
-        if dict(move.parts) not in answers:
+        if not is_move_possible(model, states[-1], move):
             raise InternalError(
                 f"{model.name}: step {number} of the trace, {move.step}, cannot be replayed"
             )
@@ -100,8 +93,18 @@ def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
     return states
 
 
-def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, before: Parts) -> bool:
-    """Return whether an invariant holds in a trace's last state, or for its last step."""
+def is_move_possible(model: Model, state: Parts, move: Move) -> bool:
+    """Return whether the move's step leads from `state` to the move's label and state."""
+    step = next(each for each in model.steps if each.name == move.step)
+    return any(
+        {**state, **dict(zip(step.writes, outcome.values, strict=True))} == dict(move.parts)
+        for outcome in run_rule(step, [state[name] for name in step.reads])
+        if outcome.label == move.label
+    )
+
+
+def holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, before: Parts) -> bool:
+    """Return whether an invariant holds after a trace, whose last `step` begins in `before`."""
     after = trace.moves[-1].parts if trace.moves else trace.initial
     if isinstance(law, Law):
         values = (after[name] for name in law.reads)

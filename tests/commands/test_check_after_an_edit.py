@@ -213,11 +213,88 @@ def default_check(monkeypatch, *options, **worlds):
         Scope(name, "", build, Size(at, 0, 0), Level.QUICK)
         for at, (name, build) in enumerate(worlds.items())
     ]
+    scopes.sort(key=lambda each: each.name)
     monkeypatch.setattr(check_run, "SCOPES", scopes)
     monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
     monkeypatch.setattr(REQUEST, "is_made", False)
     monkeypatch.setattr(changed_sizes, "_baseline_commits", list)
     return run(["check", "--workers", "1", *options])
+
+
+def test_a_failure_names_each_edit_and_marks_the_first_step_that_differs(copy):
+    text = copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")
+    line = text[: text.index("    end_offset += 1")].count("\n") + 1
+    idle = "reference/store.py"
+
+    with (
+        copy.edited(ROLLING, f"{text}# A comment is no edit.\n"),
+        copy.edited(idle, copy.with_first_line(idle, "fence", "pass")),
+    ):
+        lines = copy.run("check", "client-roll").stdout.splitlines()
+
+    (mark,) = (at for at, each in enumerate(lines) if each.startswith("    ^ "))
+    marked = next(each for each in lines[mark::-1] if re.match(r" ?\d+\. ", each))
+    assert marked.startswith(" 2. f1 rolls")
+    edited = " ".join(lines).partition("Edited since the last commit: ")[2]
+    assert re.findall(r"(\w+) +\((\S+):(\d+)\)", edited)[0] == ("record_seal", ROLLING, str(line))
+    assert re.findall(r"(\w+) +\(", edited) == ["record_seal", "fence"]
+
+
+def test_an_edit_that_changes_no_step_of_a_counterexample_marks_none(copy):
+    with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "pass")):
+        said = copy.run("check", "client-quiet-range").stdout
+
+    assert "Edited since the last commit: record_seal (" in said
+    assert " ^ " not in said
+
+
+def test_the_old_code_runs_though_the_edit_has_removed_a_function_that_it_calls(copy):
+    text = copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")
+    called = re.search(r"\b(_[a-z_]+)\(", text[text.index("def record_seal(") :])[1]
+
+    with copy.edited(ROLLING, re.sub(rf"\b{called}\b", "_renamed", text)):
+        said = copy.run("check", "client-roll").stdout
+
+    assert re.search(r"(?m)^    \^ .* record_seal", said)
+
+
+def test_scopes_that_ran_an_edited_function_go_first_when_all_verdicts_are_outdated(copy):
+    program = """
+from checker.commands.core.check_run import job_of, scopes_named
+from checker.model.scopes.parallel_searches import Searches
+with Searches() as searches:
+    print([(at, it.is_cached) for at, it in searches.all([*map(job_of, scopes_named(NAMES))], 1)])
+""".replace("NAMES", repr([REFRESHING, WRITING]))
+    text = copy.with_first_line(ROLLING, "record_seal", "end_offset += NOTHING") + "NOTHING = 0"
+
+    with copy.edited(ROLLING, text):
+        every = os.environ | copy.variables
+        said = subprocess.check_output([sys.executable, "-c", program], env=every, text=True)
+
+    assert said == "[(1, False), (0, False)]\n"
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_random_runs_are_cached_until_a_function_that_they_ran_changes(copy, workers):
+    program = f"""
+from checker.commands.core.random_runs import REPAIRED, Sample
+from checker.model.scopes import parallel_searches
+mapping = parallel_searches.map_in_workers
+parallel_searches.map_in_workers = lambda *given: print("played") or mapping(*given)
+samples = [Sample(REPAIRED.repairs, range({workers}0 + at, {workers}4, 2)) for at in (0, 1)]
+with parallel_searches.Searches() as searches:
+    print(sum(tally.runs for _, tally in searches.all([], {workers}, samples)))
+"""
+
+    def played():
+        command, every = [sys.executable, "-c", program], os.environ | copy.variables
+        return subprocess.check_output(command, env=every, text=True, stderr=subprocess.STDOUT)
+
+    first, second = played(), played()
+    with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 0")):
+        third = played()
+
+    assert (first, second, third) == ("played\n4\n", "4\n", "played\n4\n")
 
 
 def test_an_invariant_of_harm_is_shown_rather_than_a_shorter_counterexample(monkeypatch, capsys):
@@ -248,7 +325,7 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
         REQUEST.is_made = True
         return counters(3)
 
-    default_check(monkeypatch, "-v", a=interrupted, b=lambda: counters(3, laws=(below(9),)))
+    default_check(monkeypatch, "-v", b=lambda: counters(3, laws=(below(9),)), a=interrupted)
 
     said = capsys.readouterr()
     assert re.search(r"(?ms)^b +16 states.*^a: not searched$", said.out)

@@ -94,6 +94,21 @@ def test_a_failing_run_fails_the_check_and_is_shrunk_saved_and_repeatable(tmp_pa
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("small_check", "lossy")
+def test_a_failing_run_is_found_before_a_large_scope_is_searched_and_is_no_known_finding(
+    monkeypatch, capsys
+):
+    monkeypatch.setattr(check_run, "SCOPES", [scope_named("race"), scope_named("client-roll")])
+
+    assert run(["check", "-x", "--workers", "1"]) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert "scopes not searched: race\n" in said
+    assert "  Harm: in step 2, an acknowledged record is on 0 of 1 replica.\n" in said
+    assert "known finding" not in said
+
+
+@pytest.mark.slow
 @pytest.mark.usefixtures("lossy")
 def test_the_printed_command_shows_the_failure_again(capsys):
     assert run(["simulate", "--repaired", "--walks", "20"]) == Exit.BROKEN

@@ -30,6 +30,13 @@ from malachi_model.checker.support.shards import Shard
     type=Level,
     help="Search every scope. It takes hours.",
 )
+@click.option(
+    "-x",
+    "--fail-fast",
+    "is_fail_fast",
+    is_flag=True,
+    help="Stop at the first broken invariant.",
+)
 @options.repair_options
 @options.int_option("--max-states", said="Stop a scope after about this many states.")
 @click.option("--max-seconds", type=seconds, help="Stop a scope after this many seconds.")
@@ -90,6 +97,7 @@ from malachi_model.checker.support.shards import Shard
 def check(
     names: tuple[str, ...],
     level: Level | None,
+    is_fail_fast: bool,
     repairs: tuple[str, ...],
     max_states: int | None,
     max_seconds: float | None,
@@ -112,12 +120,12 @@ def check(
     """Check every invariant in every reachable state of each SCOPE.
 
     Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
-    every defect and finding still gives its recorded result. Then it plays a fixed set of random
+    every defect and finding still gives its recorded result. It also plays a fixed set of random
     runs of the repaired protocol, unless you limit the search or choose only some repairs.
 
-    If an invariant breaks, you see the shortest counterexample. The command also fails if the
-    number of states, or of checks of an invariant, differs from the recorded one. Results are
-    cached until the code changes.
+    If an invariant breaks, you see a counterexample at once, and at the end the shortest one with
+    the functions that you have edited. The command also fails if the number of states, or of checks
+    of an invariant, differs from the recorded one. Results are cached until the code changes.
     """
     from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - help does not wait for it
 
@@ -157,9 +165,9 @@ def check(
             check_run.search_options_for(scope.build(), None, given)
     run.is_audited, run.most_traces = is_audited, most_traces or 1
     run.is_verbose, run.is_named = is_verbose, bool(names)
-    run.is_recording, run.is_cached = is_recording, not is_fresh
+    run.is_recording, run.is_cached, run.is_fail_fast = is_recording, not is_fresh, is_fail_fast
     run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
-    run.is_brief = form == "text" and not (is_verbose or junit)
+    run.is_brief = form == "text" and not (is_verbose or junit or is_fail_fast)
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
     run.seeds = range(0) if is_limited else check_run.seeds_for(level or Level.QUICK, repairs)
     chosen = run.share_of(chosen)

@@ -13,7 +13,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.citations import implementers, place_of_invariant
 from malachi_model.checker.report.counterexamples import trace_report
 from malachi_model.checker.report.expectations import DefectsAndFindings
-from malachi_model.checker.report.severity import severity_of
+from malachi_model.checker.report.run_harm import harm_in
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
@@ -108,7 +108,7 @@ def markdown_summary(
     for broken in check_report.broken_invariants(searched):
         law, command = broken.law, broken.scope.command
         yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
-        yield f"{severity_of(law.clause).sentence} {escape(_rule_sentence(law))}"
+        yield escape(f"{_rule_sentence(law)} Harm: {harm_in(broken.scope, broken.trace)}")
         yield from ("", "```text", trace_report(broken.scope, broken.trace, command), "```")
     changed = [
         (scope, each) for scope, report in searched for each in change_messages(scope, report)

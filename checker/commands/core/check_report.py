@@ -1,20 +1,24 @@
 """Formats the results of searches as text and as JSON."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from itertools import pairwise
 from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.counterexamples import displayed_trace, trace_json, trace_report
+from malachi_model.checker.report.edit_effects import Effect, first_effect
+from malachi_model.checker.report.run_harm import harm_in
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
+from malachi_model.checker.support import edits
 from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
@@ -243,7 +247,6 @@ class ExtraAnalyses:
 
     def lines(self, scope: Scope, command: str) -> Iterator[str]:
         """Yield the lines that the optional analyses, such as `--audit`, add to the text report."""
-        yield from (f"  {line}" for line in self.difference)
         if self.parts is not None:
             said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
             yield f"  {said}; a state counts once for each part that reaches it"
@@ -401,8 +404,9 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
+    effect = first_effect(scope, first.trace, edits.since_last_commit())
     steps, is_abridged = _counterexample_lines(
-        displayed_trace(scope, first.trace), is_whole=is_whole
+        displayed_trace(scope, first.trace), effect, is_whole=is_whole
     )
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
@@ -410,16 +414,39 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
     yield wrap_sentence(f"Rule: {sentence}", "  ")
-    yield f"  Harm: {severity_of(law.clause).sentence}"
+    yield wrap_sentence(f"Harm: {harm_in(scope, first.trace)}", "  ")
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
     yield from known_finding_hint(scope, law.name) if scope.size is None else ()
+    yield from edit_lines(effect.functions if effect else ())
     yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
-def _counterexample_lines(trace: Trace, *, is_whole: bool) -> tuple[list[str], bool]:
-    """Return the lines of a counterexample, and whether some of its state changes are left out."""
+def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield a short form of a report's counterexample, for use while the check goes on."""
+    assert report.trace is not None, "an invariant is broken"
+    law = report.trace.law
+    yield from _counterexample_lines(displayed_trace(scope, report.trace), None, is_whole=False)[0]
+    yield f"This breaks {law.name} [{law.clause}]. See it again: {scope.command}"
+
+
+def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
+    """Yield the definitions that differ from the last commit, those named in `first` first."""
+    found = sorted(edits.since_last_commit(), key=lambda each: each.name not in first)
+    if found:
+        places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]
+        rest = f" and {len(found) - MOST} more" if found[MOST:] else ""
+        yield wrap_sentence(f"Edited since the last commit: {', '.join(places)}{rest}")
+
+
+def _counterexample_lines(
+    trace: Trace, effect: Effect | None, *, is_whole: bool
+) -> tuple[list[str], bool]:
+    """Return the lines of a counterexample, and whether some of its state changes are left out.
+
+    The step of `effect` is marked.
+    """
     states = [trace.initial, *(move.parts for move in trace.moves)]
     changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
@@ -430,6 +457,9 @@ def _counterexample_lines(trace: Trace, *, is_whole: bool) -> tuple[list[str], b
         if trace.loop == number - 1:
             lines.append("And for ever:")
         lines += [f"{number:>2}. {move.label}", *(f"      {line}" for line in said)]
+        if effect is not None and effect.step == number:
+            cause = ", ".join(effect.functions) or "the edit"
+            lines.append(f"    ^ the first step that differs from the last commit, through {cause}")
     return [*lines, *filter(None, [trace.remark])], is_abridged
 
 
@@ -496,7 +526,10 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
+    There is no hint with all repairs on, since these close every finding.
     """
+    if parse_name(scope.name).repairs == REPAIRS.keys():
+        return
     from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.findings.today import STATUSES  # noqa: PLC0415 - slow to import
 

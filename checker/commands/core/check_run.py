@@ -45,10 +45,13 @@ from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Playing, Sampled
+    from malachi_model.checker.model.sampling.campaign import Sample, Tally
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
 
 RUNS = {Level.QUICK: 2_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs a check of each level plays."""
+GROWTH, SLACK = 2, 2_000
+"""A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
 VERDICTS = {
     Exit.OK: "holds",
     Exit.UNDETERMINED: "undetermined",
@@ -132,9 +135,13 @@ def recorded_states(scope: Scope) -> float:
     return scope.size.states if scope.size else math.inf
 
 
-def job_of(scope: Scope) -> Job:
-    """Return the job that searches a scope on one core."""
-    return Job(scope.build, scope.name, recorded_states(scope) <= PLAIN_STATES)
+def job_of(scope: Scope, *, is_bounded: bool = False) -> Job:
+    """Return the job that searches a scope on one core.
+
+    With `is_bounded`, the search stops if the scope grows far past its recorded size.
+    """
+    most = GROWTH * scope.size.states + SLACK if is_bounded and scope.size else None
+    return Job(scope.build, scope.name, recorded_states(scope) <= PLAIN_STATES, most)
 
 
 def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
@@ -167,9 +174,16 @@ class CheckRun:
     """Whether defects and findings are searched too."""
     is_brief: bool = False
     """Whether to skip the searches of defects and findings once an invariant is broken."""
+    is_fail_fast: bool = False
+    """Whether to stop at the first broken invariant."""
     seeds: range = range(0)
-    """The seeds of the random runs that follow the searches, unless an invariant is broken."""
+    """The seeds of the random runs, which end as soon as an invariant is broken."""
+    tallies: "dict[int, Tally]" = field(default_factory=dict)
+    """The results of the samples of random runs that have ended, by their indices."""
     sampled: "Sampled | None" = None
+    failed_run: tuple[Scope, Report] | None = None
+    """The scope that consists of the shrunk failing run, and its report."""
+    is_violation_shown: bool = False
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
@@ -177,6 +191,8 @@ class CheckRun:
     expected: "DefectsAndFindings | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
+    overgrown: set[str] = field(default_factory=set)
+    """The scopes whose search was put off, because they grew far past their recorded sizes."""
     reports: list[tuple[Scope, Report]] = field(default_factory=list)
     exits: list[Exit] = field(default_factory=list)
 
@@ -199,6 +215,12 @@ class CheckRun:
             each.complaints for each in self.seen.values()
         )
         return "changed" if worst(self.exits) is Exit.BROKEN and not is_broken else self.verdict
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether a search or a random run has broken an invariant so far."""
+        reports = (*self.ahead.values(), *(report for _, report in self.reports))
+        return self.failed_run is not None or any(each.trace for each in reports)
 
     @property
     def can_use_cache(self) -> bool:
@@ -236,58 +258,144 @@ class CheckRun:
 
         return expected_records()
 
-    def reports_of(
-        self, scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]"
-    ) -> Generator[tuple[int, Report], None, None]:
-        """Search scopes, defects and findings, and yield each report as its search ends.
+    def results_of(
+        self,
+        scopes: Sequence[Scope],
+        records: "Sequence[ExpectedSearch]" = (),
+        samples: "Sequence[Sample]" = (),
+    ) -> Generator[tuple[int, Any], None, None]:
+        """Yield the report of each search and the tally of each sample, as soon as it ends.
 
-        Each comes with its index in `scopes` followed by `records`.
+        Each comes with its index in `scopes + records + samples`.
         """
-        jobs = [*map(job_of, scopes), *(record.job for record in records)]
-        with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            yield from output.track_progress(answers, search_kinds(scopes, records))
+        may_grow = self.is_named or self.is_recording
+        jobs = [job_of(it, is_bounded=not (may_grow or it.name in self.overgrown)) for it in scopes]
+        jobs += [record.job for record in records]
+        kinds = search_kinds(scopes, records) + ["sample"] * len(samples)
+        with closing(self.searches.all(jobs, self.given["workers"], samples)) as answers:
+            yield from output.track_progress(answers, kinds)
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
-        """Search the scopes, the defects and the findings, until done or interrupted."""
+        """Do all searches and random runs, until done, interrupted or stopped by `--fail-fast`.
+
+        What can break an invariant comes first, and what only explains a changed size last.
+        """
+        records = self.records()
+        samples = self.samples() if scopes or records else []
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
-            expected = self.search_in_parallel(self.parallel_scopes(scopes))
+            playing = self.remote_playing()
+            self.search_in_parallel(self.parallel_scopes(scopes), [] if playing else samples)
             if REQUEST.is_made:  # what has finished is reported
                 scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
-            if all(self.check_scope(scope) for scope in scopes) and expected is not None:
-                self.expected = expected
-                self.exits.extend(expected.exits)
+            is_done = all(self.check_scope(each) for each in scopes if self.is_wanted(each))
+            if samples and not any(report.trace for _, report in self.reports):
+                self.report_random_runs(samples, playing)
+            else:
+                self.sampled = None
+            is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
+            if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
+                self.search_records(records)
             self.require_evidence(scopes)
-            if scopes or self.expected:
-                self.play_random_runs()
-            moved = [each for each in self.reports if check_report.size_problem(*each)]
-            if (
-                moved
-                and self.display_verdict == "changed"
-                and not (self.is_named or REQUEST.is_made)
-            ):
-                self.locate_size_change(*min(moved, key=lambda each: each[1].states))
+            if self.display_verdict == "changed" and not REQUEST.is_made:
+                self.locate_size_change()
 
-    def play_random_runs(self) -> None:
-        """Play the random runs of the repaired protocol; search one that fails as a scope."""
-        if not self.seeds or any(report.trace for _, report in self.reports):
+    def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
+        """Search scopes, the smallest first, and play samples between them; store the results.
+
+        Scopes that grow far past their recorded sizes are searched at the end, and only if no
+        invariant is broken.
+        """
+        scopes = sorted(scopes, key=recorded_states)
+        self.collect_results(scopes, samples)
+        if self.is_broken and samples and not self.is_fail_fast:
+            left = [each for each in scopes if each.name not in {*self.ahead, *self.overgrown}]
+            self.collect_results(left, [])
+        if grown := [each for each in scopes if each.name in self.overgrown]:
+            fate = "not searched to the end" if self.is_broken else "searched last"
+            heading = f"far larger than recorded, and {fate}: "
+            complain(check_report.names_line(heading, [each.name for each in grown]))
+            self.collect_results([] if self.is_broken else grown, [])
+
+    def collect_results(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
+        """Store the results of scopes and samples as they come, and show the first violation.
+
+        A violation ends the work if there are samples, or with `--fail-fast`.
+        """
+        if REQUEST.is_made or not (scopes or samples):
             return
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.model.sampling import campaign  # noqa: PLC0415 - slow to import
+        with closing(self.results_of(scopes, samples=samples)) as answers:
+            for done, (at, result) in enumerate(answers, 1):
+                if at >= len(scopes):
+                    self.take_tally(at - len(scopes), result)
+                elif result.stopped_by == "max_states" and self.max_states is None:
+                    self.overgrown.add(scopes[at].name)
+                else:
+                    self.ahead[scopes[at].name] = result
+                if not self.is_broken:
+                    continue
+                if done < len(scopes) + len(samples):
+                    self.show_first_violation(self.failed_run or (scopes[at], result))
+                if samples or self.is_fail_fast:
+                    return
 
-        protocol = campaign.Protocol(frozenset(REPAIRS))
-        playing = self.remote_playing() or random_runs.on_cores(self.given["workers"])
-        if REQUEST.is_made:
-            tally = campaign.Tally()
-        elif self.searches.is_cached:
-            tally = random_runs.play_unless_cached(protocol, self.seeds, playing)
+    def show_first_violation(self, found: tuple[Scope, Report]) -> None:
+        """Print a counterexample to standard error, once, unless the report is about to follow."""
+        if not (self.is_violation_shown or self.is_fail_fast or self.is_named) and found[1].trace:
+            self.is_violation_shown = True
+            said = "an invariant is broken. The search goes on; Ctrl-C or -x ends it here."
+            complain(said, check_report.first_violation_lines(*found))
+
+    def is_wanted(self, scope: Scope) -> bool:
+        """Return whether a scope has a report, or is to be searched in spite of any violation."""
+        is_dropped = self.is_fail_fast or scope.name in self.overgrown
+        return scope.name in self.ahead or not (is_dropped and self.is_broken)
+
+    def search_records(self, records: "Sequence[ExpectedSearch]") -> None:
+        """Search the defects and findings, and store their results in `expected`."""
+        from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
+
+        self.expected = split_results(records, dict(self.results_of([], records)))
+        self.exits.extend(self.expected.exits)
+
+    def samples(self) -> "list[Sample]":
+        """Return the random runs of this check, which use the repaired protocol, as samples."""
+        if not self.seeds:
+            return []
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        return random_runs.samples_of(random_runs.REPAIRED, self.seeds)
+
+    def take_tally(self, index: int, tally: "Tally") -> None:
+        """Store the result of a sample; once the first failing run is known, shrink it."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        self.tallies[index] = tally
+        if random_runs.is_failure_settled(self.tallies):
+            self.judge_random_runs(random_runs.total_of(self.tallies))
+
+    def judge_random_runs(self, tally: "Tally") -> "Sampled":
+        """Store and return the result of all random runs; search one that fails as a scope."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        sampled = random_runs.Sampled(random_runs.REPAIRED, tally, tally.runs == len(self.seeds))
+        if (failure := sampled.failure()) is not None:
+            self.failed_run = failure, sampled.confirm(failure, self.folder)
+        self.sampled = sampled
+        return sampled
+
+    def report_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
+        """Add the random runs to the results; with `playing`, play them elsewhere first."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        if playing is None or REQUEST.is_made:
+            sampled = self.sampled or self.judge_random_runs(random_runs.total_of(self.tallies))
         else:
-            tally = random_runs.play_all(random_runs.samples_of(protocol, self.seeds), playing)
-        self.sampled = random_runs.Sampled(protocol, tally, tally.runs == len(self.seeds))
-        if (failure := self.sampled.failure()) is not None:
+            sampled = self.judge_random_runs(random_runs.play_all(samples, playing))
+        if self.failed_run is not None:
             self.exits.append(Exit.BROKEN)
-            self.reports.append((failure, self.sampled.confirm(failure, self.folder)))
-            self.seen[failure.name] = check_report.ExtraAnalyses()
-        elif not self.sampled.is_complete:
+            self.reports.append(self.failed_run)
+            self.seen[self.failed_run[0].name] = check_report.ExtraAnalyses()
+        elif not sampled.is_complete:
             self.exits.append(Exit.UNFINISHED)
 
     def remote_playing(self) -> "Playing | None":
@@ -304,32 +412,23 @@ class CheckRun:
                 complain(f"{scope.name} shows nothing: {reason}")
                 self.exits.append(Exit.UNDETERMINED)
 
-    def locate_size_change(self, scope: Scope, report: Report) -> None:
-        """Store in `seen` the first new and first missing state of a scope whose size changed."""
-        from malachi_model.checker.tools.compare.changed_sizes import state_change_lines  # noqa: PLC0415 - slow to import
+    def locate_size_change(self) -> None:
+        """Store in `seen` the first new and missing states of the smallest resized scope, if any.
 
-        found = state_change_lines(scope, report)
+        That takes seconds, so the verdict is announced first.
+        """
+        resized = [each for each in self.reports if check_report.size_problem(*each)]
+        if not resized:
+            return
+        from malachi_model.checker.tools.compare import changed_sizes  # noqa: PLC0415 - slow to import
+
+        scope, report = min(resized, key=lambda each: each[1].states)
+        complain(
+            f"no invariant broke, but sizes changed: comparing {scope.name} with the old rules,"
+            f" for at most {changed_sizes.MOST_SECONDS} s"
+        )
+        found = changed_sizes.state_change_lines(scope, report)
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
-
-    def search_in_parallel(self, scopes: Sequence[Scope]) -> "DefectsAndFindings | None":
-        """Store the scopes' reports in `ahead`; return any results of defects and findings."""
-        if not scopes and not self.has_records:
-            return None
-        from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
-
-        scopes, records = sorted(scopes, key=recorded_states, reverse=True), self.records()
-        ends: dict[int, Report] = {}
-        with closing(self.reports_of(scopes, records)) as answers:
-            for at, report in answers:
-                if at >= len(scopes):
-                    ends[at - len(scopes)] = report
-                    continue
-                self.ahead[scopes[at].name] = report
-                is_last = len(self.ahead) == len(scopes)
-                if is_last and self.is_brief and any(each.trace for each in self.ahead.values()):
-                    return None
-        is_reached = self.has_records and (len(self.ahead) == len(scopes) or not REQUEST.is_made)
-        return split_results(records, ends) if is_reached else None
 
     def check_scope(self, scope: Scope) -> bool:
         """Search a scope; store its result, and record or print it if asked. False means stop."""
@@ -369,8 +468,8 @@ class CheckRun:
             record_counts(scope, report)
         self.reports.append((scope, report))
         self.save_counterexamples(scope, report)
-        if self.is_named and check_report.size_problem(scope, report):
-            self.locate_size_change(scope, report)
+        if scope.name not in self.ahead and scope.size and not scope.is_moderate:
+            self.show_first_violation((scope, report))
         self.exits.append(self.exit_of(scope, report))
         if self.form == "text" and self.prints_at_once(scope):
             for line in self.details(scope, report):
@@ -481,9 +580,13 @@ class CheckRun:
             if seen.complaints or seen.traces or seen.parts:
                 yield from detail_lines(scope, report, seen, is_verbose=False)
         yield from recorded_change_lines(self.reports, self.expected, is_whole=self.is_verbose)
+        yield from self.difference_lines()
+        yield from check_summary.undecided_lines(self.reports)
+
+    def difference_lines(self) -> Iterator[str]:
+        """Yield the lines that show the new and missing states of a resized scope, if any."""
         for seen in self.seen.values():
             yield from ("", *seen.difference, "") if seen.difference else ()
-        yield from check_summary.undecided_lines(self.reports)
 
     def totals(self) -> str:
         """Return the line with the verdict, and the numbers of scopes, states and invariants."""
@@ -504,8 +607,7 @@ class CheckRun:
             from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
 
             yield from annotations(self.reports, {} if is_cut_short and not skipped else unsearched)
-        if not self.is_named:
-            yield from self.scope_lines()
+        yield from self.difference_lines() if self.is_named else self.scope_lines()
         has_rows = self.is_named or self.is_verbose
         if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
             yield f"mode {mode_in_words('authoritative')}"
@@ -532,6 +634,8 @@ class CheckRun:
             yield "defects and findings: not searched while an invariant is broken; -v does it"
         for scope, _ in self.reports[:1]:
             yield from (f"not judged: {law}" for law in scope.without)
+        if self.display_verdict == "changed":
+            yield from check_report.edit_lines()
         yield self.totals()
         yield from self.notices()
         is_alone = self.is_named and len(self.reports) == 1

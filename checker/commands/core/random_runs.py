@@ -1,9 +1,11 @@
 """The random runs of `check` and `simulate`: who plays them, and how their result is told."""
 
 import json
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import closing, suppress
+import math
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
+from itertools import count, takewhile
 from pathlib import Path
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
@@ -19,17 +21,16 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.report import Report
-from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.output import complain, progress_line, write_file
+from malachi_model.checker.support.output import progress_line, write_file
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.wording import counted
 
 Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 """Plays samples, and yields the index and the tally of each as it ends."""
-SAMPLE = 50
+REPAIRED = Protocol(frozenset(REPAIRS))
+SAMPLE = 20
 """How many seeds are handed to a core at once."""
 
 
@@ -48,37 +49,34 @@ def on_cores(workers: int) -> Playing:
     return play
 
 
-def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> Tally:
-    """Play samples until all have ended, or all up to the first that fails.
-
-    So the failing seed does not depend on the number of cores. `earlier` runs count as progress.
-    """
-    ended: dict[int, Tally] = {}
-    last = len(samples) - 1
-    with progress_line() as show, closing(playing(samples)) as tallies:
-        for at, tally in tallies:
-            ended[at], last = tally, last if tally.failing is None else min(last, at)
-            if show is not None:
-                show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
-            if all(each in ended for each in range(last + 1)):
-                break
+def total_of(ended: Mapping[int, Tally]) -> Tally:
+    """Sum the tallies of samples, given by their indices, up to the first one that fails."""
+    last = min((at for at, tally in ended.items() if tally.failing is not None), default=math.inf)
     return Tally.sum_of(tally for at, tally in ended.items() if at <= last)
 
 
-def play_unless_cached(protocol: Protocol, seeds: range, playing: Playing) -> Tally:
-    """Return the tally of some seeds; from the cache, if they have passed with this code."""
-    cache, key = None, ""
-    with suppress(UnknownValueError):  # the searches have said why nothing is cached
-        cache = VerdictCache(Sample.play)
-        key = cache.key((tuple(sorted(protocol.repairs)), repr(seeds)))
-    tally: Tally | None = cache.read(key) if cache and key else None
-    if tally is None:
-        tally = play_all(samples_of(protocol, seeds), playing)
-        if cache and key and tally.failing is None and tally.runs == len(seeds):
-            reason = cache.write(key, tally)
-            if reason is not None:
-                complain(f"the random runs are not cached: {reason}")
-    return tally
+def is_failure_settled(ended: Mapping[int, Tally]) -> bool:
+    """Return whether a sample has failed, and all samples with a lower index have ended.
+
+    Waiting for those keeps the failing seed the same on any number of cores.
+    """
+    return any(ended[at].failing is not None for at in takewhile(ended.__contains__, count()))
+
+
+def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> Tally:
+    """Play samples until all have ended, or all up to the first that fails.
+
+    `earlier` runs count as progress.
+    """
+    ended: dict[int, Tally] = {}
+    with progress_line() as show, closing(playing(samples)) as tallies:
+        for at, tally in tallies:
+            ended[at] = tally
+            if show is not None:
+                show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
+            if is_failure_settled(ended):
+                break
+    return total_of(ended)
 
 
 @dataclass(frozen=True, slots=True)

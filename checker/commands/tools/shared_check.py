@@ -252,12 +252,18 @@ class SharedRun(check_run.CheckRun):
             return check_run.CheckRun.parallel_scopes(self, scopes)
         return [each for each in scopes if each.name not in self.split]
 
-    def reports_of(
-        self, scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]"
-    ) -> Generator[tuple[int, Report], None, None]:
-        """Yield each search's report with its index, from the cache or as a worker finishes it."""
+    def results_of(
+        self,
+        scopes: Sequence[Scope],
+        records: "Sequence[ExpectedSearch]" = (),
+        samples: Sequence[Sample] = (),
+    ) -> Generator[tuple[int, Any], None, None]:
+        """Yield each result with its index, from the cache or as a worker finishes it.
+
+        With a scheduler there are no `samples`: `remote_playing` plays them after the scopes.
+        """
         if self.scheduler is None:
-            yield from check_run.CheckRun.reports_of(self, scopes, records)
+            yield from check_run.CheckRun.results_of(self, scopes, records, samples)
             return
         jobs = [*map(check_run.job_of, scopes), *(each.job for each in records)]
         searches: list[ScopeSearch | RecordSearch] = [*map(self.search_of, scopes)]

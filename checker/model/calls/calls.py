@@ -113,6 +113,12 @@ class Call:
     it has the default value.
     """
 
+    def __post_init__(self) -> None:
+        """Compute all properties now: the cache stores nothing if a global changes during a run."""
+        for name, member in vars(Call).items():
+            if isinstance(member, cached_property):
+                getattr(self, name)
+
     @cached_property
     def name(self) -> str:
         """The call's name in Malachi's source, where predicates have no `is_` prefix."""

@@ -11,11 +11,12 @@ from malachi_model.checker.model.cluster.judging import JudgedRule, cluster_mode
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.scripts import actors_of
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.cluster.space import Option, Space
+from malachi_model.checker.model.cluster.space import Move, Option, Space, State
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.cluster.stepping import Parts, Sent, Stepper
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.search.model import Guard, Model, Step
+from malachi_model.spec.answers import Answer
 
 STRICT = Tolerance()
 
@@ -97,15 +98,33 @@ def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Pa
     return tuple(after)
 
 
-def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
-    """Return the events of the step's outcome that has the given label."""
+def _move_labelled(
+    step: Step, before: Mapping[str, Hashable], label: str
+) -> tuple[Space, State, Move]:
+    """Return a step's state space, the state `before` in it, and its move with the given label."""
     assert isinstance(step.rule, JudgedRule), "it is a step of the cluster"
     space, values = step.rule.space, [before[each] for each in step.reads]
     move = next(
         each.move for each in step.rule.outcomes_from(values) if each.outcome.label == label
     )
-    state, stepper = space.state_of(values), space.stepper
-    node, events = state[1], list[Happened]()
+    return space, space.state_of(values), move
+
+
+def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterator[Answer]:
+    """Yield the answers that clients get in the step's outcome that has the given label."""
+    space, state, move = _move_labelled(step, before, label)
+    stepper, (_, node, notes) = space.stepper, state
+    for task, fault_at in space.tasks_of_move(state, move):
+        work = stepper.work(task, is_faulty=fault_at is not None)
+        node, done = stepper.effects(node, work)[(fault_at or 1) - 1]
+        yield from stepper.answers(notes, done)
+        notes, _ = stepper.judged(notes, done.told)
+
+
+def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
+    """Return the events of the step's outcome that has the given label."""
+    space, state, move = _move_labelled(step, before, label)
+    stepper, node, events = space.stepper, state[1], list[Happened]()
     for task, fault_at in space.tasks_of_move(state, move):
         events += events_of_task(
             stepper.setup, stepper.rules, stepper.parts_of(node), task, fault_at

@@ -20,6 +20,9 @@ from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.processes import REQUEST
 
+# They change no tally, or cut a sample short, which is then not cached.
+_CACHE_IGNORES = ("REQUEST", "call_model_function", "collector_paused", "time")
+
 TRACED = 5
 """The invariants of the rules are checked in each run whose seed is a multiple of this."""
 

@@ -16,6 +16,8 @@ from malachi_model.checker.model.cluster.situation import about
 from malachi_model.checker.model.cluster.state import TOPIC
 from malachi_model.checker.model.sampling.player import Player
 
+_CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
+
 Item = TypeVar("Item")
 MOST_ACTS = 30
 USUAL = {"produce": 3, "roll": 2, "refresh": 1}

@@ -1,22 +1,27 @@
-"""Runs many searches in parallel, and reuses cached reports if their code is unchanged."""
+"""Runs searches and random runs in parallel, and reuses cached results of unchanged code."""
 
 import os
 from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from importlib import import_module
-from typing import NamedTuple
+from itertools import chain, zip_longest
+from operator import call
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.scopes.naming import model_of_scope
 from malachi_model.checker.search.explore import Engine, Options, search
-from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
+from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError, digest
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, collector_paused
 from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdicts
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import map_in_workers
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.sampling.campaign import Sample, Tally
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
 RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
@@ -47,11 +52,14 @@ class Job(NamedTuple):
     """
     is_small: bool = False
     """Whether the search is probably too short to need the compiled search loops."""
+    max_states: int | None = None
+    """The number of states after which the search stops unfinished."""
 
     def search(self, model: Model) -> Report:
         """Search the job's model on one core."""
         engine: Engine = "auto" if self.is_small else "compiled"
-        return search(model, options=Options(engine, workers=1, warn=complain))
+        options = Options(engine, workers=1, warn=complain)
+        return search(model, max_states=self.max_states, options=options)
 
 
 class Searches(ExitStack):
@@ -64,7 +72,7 @@ class Searches(ExitStack):
     def __init__(self, *, is_cached: bool = True) -> None:
         super().__init__()
         self.is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
-        self._keys: dict[Job, str] = {}
+        self._keys: dict[Job | Sample, str] = {}
         self._said: set[str] = set()
 
     @cached_property
@@ -94,17 +102,34 @@ class Searches(ExitStack):
             self._said.add(reason)
             complain(f"verdicts are not cached: {reason}")
 
-    def cached(self, job: Job) -> Report | None:
-        """Return a job's cached report or None, and keep the job's cache key for a later write."""
+    def _stored(self, task: "Job | Sample", described: object) -> Any:  # noqa: ANN401 - a report or a tally
+        """Return the cached result of what `described` computes, or None; keep the task's key."""
         if self._verdict_cache is None:
             return None
         try:
-            key = self._keys[job] = self._verdict_cache.key(job.build)
+            key = self._keys[task] = self._verdict_cache.key(described)
         except UnknownValueError as error:
             self._warn_uncached(str(error))
             return None
-        stored: Report | None = self._verdict_cache.read(key)
+        return self._verdict_cache.read(key)
+
+    def cached(self, job: Job) -> Report | None:
+        """Return a job's cached report or None, and keep the job's cache key for a later write."""
+        stored: Report | None = self._stored(job, job.build)
         return None if stored is None else replace(stored, is_cached=True)
+
+    def _cached_tally(self, sample: "Sample") -> "Tally | None":
+        """Return a sample's cached tally or None, and keep its cache key for a later write."""
+        described = type(sample).play, sample.repairs, repr(sample.seeds)
+        stored: Tally | None = self._stored(sample, described)
+        return stored
+
+    def _is_unaffected(self, job: Job) -> bool:
+        """Return whether the job's group has been searched, and ran no function edited since.
+
+        Its report may be out of date all the same, for example after the edit of a constant.
+        """
+        return self._verdict_cache is not None and bool(self._verdict_cache.read(digest(job.batch)))
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
         """Search the job's model with `how`; cache the report if `cached(job)` came first."""
@@ -121,31 +146,51 @@ class Searches(ExitStack):
         report = how(job.build())
         if key is None or report.stopped_by is not None:
             return report, verdicts.why_uncacheable()
+        verdicts.write(digest(job.batch), result=True)  # for `_is_unaffected`
         return report, verdicts.write(key, report)
 
-    def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
-        """Yield (index, report) for cached jobs, then run the rest; omit stopped searches."""
+    def _play_and_cache(self, sample: "Sample") -> "tuple[Tally, str | None]":
+        """Play a sample; return its tally, and any reason not to cache it."""
+        verdicts, key = self._recording_cache, self._keys.get(sample)
+        if verdicts is None or key is None:
+            return sample.play(), None
+        verdicts.clear_memos()
+        tally = sample.play()
+        is_whole = tally.failing is not None or tally.runs == len(sample.seeds)
+        return tally, verdicts.write(key, tally) if is_whole else None
+
+    def all(
+        self, jobs: Sequence[Job], workers: int, samples: "Sequence[Sample]" = ()
+    ) -> Generator[tuple[int, Any], None, None]:
+        """Yield each job's report and each sample's tally, with its index in `jobs + samples`.
+
+        Cached results come first. Then searches and samples take turns, and the searches that are
+        known not to run an edited function come last. A search that is stopped is left out,
+        unless its own `max_states` stopped it.
+        """
         with collector_paused():
-            stored = [self.cached(job) for job in jobs]
-        yield from ((at, report) for at, report in enumerate(stored) if report is not None)
-        left = [at for at, report in enumerate(stored) if report is None]
-        if not left:
+            stored = [*map(self.cached, jobs), *map(self._cached_tally, samples)]
+        yield from ((at, result) for at, result in enumerate(stored) if result is not None)
+        left = [at for at in range(len(jobs)) if stored[at] is None]
+        unplayed = [[at] for at in range(len(jobs), len(stored)) if stored[at] is None]
+        if not (left or unplayed):
             return
-        batches = group_jobs(jobs, left)
+        groups = group_jobs(jobs, sorted(left, key=lambda at: self._is_unaffected(jobs[at])))
+        batches = [each for each in chain(*zip_longest(groups, unplayed)) if each]
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
-        _ = self._recording_cache, jobs[left[0]].build()
-        if len(batches) > MANY:
+        _ = self._recording_cache, [jobs[at].build() for at in left[:1]]
+        if len(groups) > MANY:
             import_module("malachi_model.checker.search.progress")
+        tasks: list[Callable[[], tuple[Any, str | None]]]
+        tasks = [partial(self._run_and_cache, job, job.search) for job in jobs]
+        tasks += [partial(self._play_and_cache, sample) for sample in samples]
         with collector_paused():
-            searched = map_in_workers(
-                lambda job: self._run_and_cache(job, job.search), jobs, workers, batches
-            )
-            for at, (report, reason) in searched:
+            for at, (result, reason) in map_in_workers(call, tasks, workers, batches):
                 self._warn_uncached(reason)
-                if report.stopped_by is None:
-                    yield at, report
+                if at >= len(jobs) or result.stopped_by in {None, "max_states"}:
+                    yield at, result
 
 
 def group_jobs(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:

@@ -7,6 +7,7 @@ history whose rules give the recorded size.
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cached_property
 from itertools import pairwise
 from operator import getitem
 
@@ -28,20 +29,26 @@ MOST_STATES = 200_000
 
 Both versions are searched in plain Python, which has to finish in seconds.
 """
+MOST_SECONDS = 20
+"""The time after which the searches for new and lost states are given up."""
 RECORD = ("checker/model/scopes/scopes.toml", "checker/model/scopes/layers.txt")
 
 
 class Reachable:
     """All reachable states of a scope, as strings, so that two versions can be compared."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Scope, limits: Limits | None = None) -> None:
         self.scope, model = scope, scope.build()
         self.model = Model(model.name, model.initial, model.steps)
-        self.run = run = Search(self.model, Limits(MOST_STATES))
+        self.run = run = Search(self.model, limits or Limits())
         run.run()
         self.size = Size(len(run.rows), run.transitions, run.depth)
-        texts = [list(map(shown, values)) for values in run.tables.values]
-        self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
+
+    @cached_property
+    def states(self) -> list[tuple[str, ...]]:
+        """Each state that was found, with its variables as strings."""
+        texts = [list(map(shown, values)) for values in self.run.tables.values]
+        return [tuple(map(getitem, texts, row)) for row in self.run.rows]
 
     def missing_from(self, other: "Reachable") -> tuple[int, Trace]:
         """Return how many of these states `other` lacks, and the shortest run to one of them."""
@@ -87,14 +94,18 @@ def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
     unshown = "New and lost states are not shown"
     if max(scope.size.states, report.states) > MOST_STATES:
         return (f"{unshown} above {MOST_STATES:,} states: try `malachi-model compare HEAD`.",)
+    limits = Limits(MOST_STATES, MOST_SECONDS)
+    given_up = (f"{unshown}: finding them takes too long; try `malachi-model compare HEAD`.",)
     for commit in _baseline_commits():
         with suppress(CommandError, ModelError), open_versions(commit) as pair, collector_paused():
             recorded = pair.old["scope_named"](scope.name)
-            if recorded is None or (old := Reachable(recorded)).size != scope.size:
+            if recorded is None:
                 continue
-            new = Reachable(scope)
-            if new.run.stopped_by is not None:
-                return ()
+            old = Reachable(recorded, limits)
+            if old.run.stopped_by is None and old.size != scope.size:
+                continue
+            if old.run.stopped_by or (new := Reachable(scope, limits)).run.stopped_by:
+                return given_up
             heading = f"{scope.name}, against the rules of commit {commit}:"
             if old.states[0] != new.states[0]:
                 return heading, f"The initial state differs: try `malachi-model compare {commit}`."

@@ -1,0 +1,35 @@
+"""Which definitions differ between two versions of a file, and in which line."""
+
+import pytest
+
+from malachi_model.checker.support.edits import edits_between
+
+OLD = '''import os
+LIMIT = 1
+def first(a):
+    """Words."""
+    b = a + 1
+    return b
+class Box:
+    def size(self):
+        return 0
+'''
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "found"),
+    [
+        ("a + 1", "a + 2", [("first", 5)]),
+        ("LIMIT = 1", "\n\nLIMIT = 2", [("LIMIT", 4)]),
+        ("return 0", "return 1", [("Box.size", 9)]),
+        ("def first", "@wrapped\ndef first", [("first", 4)]),
+        ("def first", "def second", [("first", 3), ("second", 3)]),
+        ("Words.", "Other words.", []),
+        ("(a):", "(a: int) -> int:  # a comment", []),
+        ("import os", "import sys", []),
+    ],
+)
+def test_an_edit_is_a_change_of_code_and_has_its_first_line(old, new, found):
+    edits = edits_between("file.py", OLD, OLD.replace(old, new))
+
+    assert [(each.name, each.line) for each in edits] == found
