@@ -42,6 +42,12 @@ WIDEST = 100
     is_flag=True,
     help="For each clause that no defect breaks, look for a mutant that does.",
 )
+@click.option(
+    "--missing",
+    "is_missing",
+    is_flag=True,
+    help="List what a new clause, call, act or promise still lacks. Needs a checkout.",
+)
 @format_option_for(
     "text",
     "json",
@@ -50,7 +56,13 @@ WIDEST = 100
     said="Text for people, or one JSON object. Markdown and HTML need --trace.",
 )
 def spec_command(
-    wanted: tuple[str, ...], form: Form, *, is_trace: bool, is_break: bool, is_kept: bool
+    wanted: tuple[str, ...],
+    form: Form,
+    *,
+    is_trace: bool,
+    is_break: bool,
+    is_kept: bool,
+    is_missing: bool,
 ) -> int:
     """Read or search the specification.
 
@@ -62,6 +74,12 @@ def spec_command(
     --trace needs a checkout. It fails if a clause has no code, no test, or no defect that breaks
     it.
     """
+    if is_missing:
+        if wanted or form != "text" or is_trace or is_break or is_kept:
+            raise CommandError("--missing takes no NAME and no other option: leave them out")
+        from malachi_model.checker.tools.traceability.missing import report_missing  # noqa: PLC0415 - as below
+
+        return report_missing()
     if is_kept:
         from malachi_model.checker.tools.traceability.properties import report_properties  # noqa: PLC0415 - as below
 

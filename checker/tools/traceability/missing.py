@@ -1,0 +1,84 @@
+"""Lists what a new clause, call, act or promise still lacks, each with the file to edit."""
+
+import re
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from malachi_model.checker.conform.arguments import ARGUMENTS, DRAWN
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.scripts import LINE, kinds_of_acts
+from malachi_model.checker.model.promises.harm import INVARIANTS
+from malachi_model.checker.model.scopes.naming import parse_name, settings_named
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.report.citations import ROOT, require_checkout
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import say
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.traceability.clauses import clause_rows, unmentioned_names
+
+NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
+    (CALLS, "docs/reference/calls.md", "a row"),
+    (CALLS.keys() - {"domain_violations_over"}, "checker/conform/suites/*.toml", "a scenario"),
+    (CALLS, "checker/conform/adapters/malachi.exs", "a handler"),
+    (INVARIANTS, "docs/reference/promises.md", "a row"),
+    (INVARIANTS, "tests/support/law_cases_harm.py", "answers for which it holds and fails"),
+    (INVARIANTS, "checker/model/defects/harms.toml", "a defect that breaks it, under `witness`"),
+)
+"""Names, the files of which one has to mention each name, and what to add there."""
+
+
+def missing_mentions(root: Path) -> Iterator[str]:
+    """Yield a line for each call or promise that the files of `NAMED_IN` do not mention."""
+    for names, files, part in NAMED_IN:
+        words = {
+            it for file in root.glob(files) for it in re.findall(r"\w+", file.read_text("utf-8"))
+        }
+        yield from (f"{name}: add {part} in {files}" for name in names if name not in words)
+
+
+def missing_draws() -> Iterator[str]:
+    """Yield a line for each argument of a call for which random scenarios cannot draw a value."""
+    for name in sorted(CALLS.keys() - DRAWN.keys() - {"open"}):
+        for each in sorted(CALLS[name].arguments.keys() - ARGUMENTS.keys()):
+            yield f"{name}: add a way to draw `{each}` in checker/conform/arguments.py"
+
+
+def missing_rows_of_acts(root: Path) -> Iterator[str]:
+    """Yield a line for each act of which the manual shows no example."""
+    quoted = re.findall(r"`([^`\n]+)`", (root / "docs/scripts.md").read_text("utf-8"))
+    shown = [line["act"] for line in map(LINE.fullmatch, quoted) if line]
+    for name, act in ACTS.items():
+        if not any(re.fullmatch(act.phrase, each) for each in shown):
+            yield f"{name}: add a row in docs/scripts.md"
+
+
+def missing_scopes() -> Iterator[str]:
+    """Yield a line for each kind of act and protocol for which `check` has no open scope."""
+    searched = {
+        (kind, bool(parse_name(scope.name).repairs))
+        for scope in SCOPES
+        if scope.level is Level.QUICK and (world := settings_named(scope.name)) and world.script
+        for kind in world.script.anytime
+    }
+    for kind in kinds_of_acts():
+        for is_repaired, name in ((False, "open-NAME"), (True, "open-NAME-repaired")):
+            if (kind, is_repaired) not in searched:
+                yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"
+
+
+def report_missing(root: Path = ROOT) -> Exit:
+    """Print a line for each missing part, and then their number. Any such part fails the run."""
+    require_checkout("spec --missing", root)
+    rows = clause_rows(root)
+    lines = [
+        *(hole for row in rows for hole in row.holes()),
+        *unmentioned_names(tuple(row.clause for row in rows)),
+        *missing_mentions(root),
+        *missing_draws(),
+        *missing_rows_of_acts(root),
+        *missing_scopes(),
+    ]
+    say("\n".join([*sorted(lines), f"{counted(len(lines), 'part')} missing"]))
+    return Exit.BROKEN if lines else Exit.OK
