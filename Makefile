@@ -9,7 +9,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check test test-slow test-all mutants lint format bench clean
+.PHONY: help setup check record test test-slow test-all mutants lint format bench clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -31,6 +31,10 @@ $(READY): $(PLAIN)
 
 check: $(PLAIN) ## search the default scopes: the main job
 	$(BIN)/malachi-model check
+
+record: $(READY) ## after an edit that breaks nothing: write sizes, pictures, pages and golden text
+	$(BIN)/python -m tests.record $(STATES)
+	$(PYTEST) --update-golden
 
 test: $(READY) ## run the quick tests: every command, chapter and invariant
 	$(PYTEST) -m "not slow"

@@ -367,3 +367,22 @@ def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
         run(command)
 
     golden("check", capsys.readouterr().err, copy.root / ROLLING)
+
+
+def test_a_field_that_no_rule_reads_is_named_and_can_be_kept_out_of_the_states(copy):
+    path = "reference/frontend.py"
+    text = (copy.root / path).read_text("utf-8")
+    setting = copy.with_first_line(ROLLING, "record_seal", "front = replace(front, shown=True)")
+
+    def checked(default):
+        field = f"\n    shown: bool = {default}\n\n\ndef open("
+        with (
+            copy.edited(path, text.replace("\n\n\ndef open(", field)),
+            copy.edited(ROLLING, setting),
+        ):
+            return copy.run("check", WRITING)
+
+    compared, ignored = checked("False"), checked("field(default=False, compare=False)")
+
+    assert re.findall(r"No rule reads ([\w.]+):", compared.stdout) == ["Frontend.shown"]
+    assert (compared.returncode, ignored.returncode) == (Exit.BROKEN, Exit.OK)

@@ -31,6 +31,7 @@ from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.report.modes import mode_in_words
+from malachi_model.checker.report.unread_fields import unread_field_lines
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
@@ -623,6 +624,7 @@ class CheckRun:
         ):
             names = [scope.name for scope, _ in self.reports if self.is_named]
             command = " ".join(["malachi-model check", *names, "--record"])
+            yield from unread_field_lines()
             yield f"If that is meant, record the sizes: {command}"
         yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
         told = {"scopes"} if has_rows else set()

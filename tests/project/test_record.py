@@ -1,0 +1,65 @@
+"""`make record` writes each size where it belongs, and nothing while an invariant is broken."""
+
+import pytest
+
+from malachi_model.checker.model.defects.defects import FAULTS
+from tests import record
+from tests.record import ROOT, RefusedError, figures, record_figures, with_states
+
+
+@pytest.fixture(scope="module")
+def smallest():
+    """The smallest figure of each file, by the file."""
+    return {each.file: each for each in sorted(figures(), key=lambda each: -each.states)}
+
+
+@pytest.mark.slow
+def test_each_figure_is_written_to_a_line_of_its_own():
+    texts = {each: (ROOT / each).read_text("utf-8") for each in record.RECORDS}
+    every = list(figures())
+
+    places = {
+        (it.file, with_states(texts[it.file], it, 987654321).index("987_654")) for it in every
+    }
+
+    assert len(places) == len(every) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("file", [record.FINDINGS_FILE, record.NECESSITY_FILE, record.SCOPES_FILE])
+def test_a_wrong_figure_is_recorded_again(file, smallest, tmp_path):
+    right, figure = (ROOT / file).read_text("utf-8"), smallest[file]
+    (tmp_path / file).parent.mkdir(parents=True)
+    (tmp_path / file).write_text(with_states(right, figure, 987), "utf-8")
+
+    record_figures([figure._replace(states=987)], tmp_path)
+
+    assert (tmp_path / file).read_text("utf-8") == right
+
+
+@pytest.mark.slow
+def test_a_figure_whose_search_now_breaks_an_invariant_is_refused(smallest, tmp_path):
+    figure = smallest[record.FINDINGS_FILE]._replace(build=FAULTS["D02"].build)
+
+    with pytest.raises(RefusedError, match=figure.name):
+        record_figures([figure], tmp_path)
+
+
+def test_sizes_that_a_failing_check_has_written_are_taken_back(tmp_path, monkeypatch):
+    def write_and_fail(*_):
+        (tmp_path / "sizes").write_text("new")
+        raise RefusedError("it broke")
+
+    (tmp_path / "sizes").write_text("old")
+    monkeypatch.setattr(record, "RECORDS", [tmp_path / "sizes"])
+    monkeypatch.setattr(record, "figures", list)
+    monkeypatch.setattr(record, "run_command", write_and_fail)
+
+    assert record.main() == "nothing is recorded: it broke"
+    assert (tmp_path / "sizes").read_text() == "old"
+
+
+@pytest.mark.slow
+def test_a_command_that_fails_is_a_refusal():
+    with pytest.raises(RefusedError, match="check nowhere"):
+        record.run_command("check", "nowhere")

@@ -1,0 +1,175 @@
+"""`make record`: writes again whatever is derived from the rules, unless something is broken.
+
+Run it as `python -m tests.record [STATES]`. Beside the default scopes it repeats the searches that
+tests repeat, or with STATES all whose recorded size is smaller.
+"""
+
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.commands import manual
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.seeding import build_without_laws
+from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Level
+from malachi_model.checker.model.scopes.scopes import BEYOND, OPEN, SCOPES, scope_named
+from malachi_model.checker.support.processes import cores
+from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
+from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
+
+ROOT = Path(__file__).resolve().parents[1]
+SCOPES_FILE = "checker/model/scopes/scopes.toml"
+FINDINGS_FILE = "checker/model/findings/findings.toml"
+ASSUMPTIONS_FILE = "checker/model/findings/assumptions.toml"
+NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
+RECORDS = (
+    *(SCOPES_FILE, "checker/model/scopes/layers.txt", "checker/model/scopes/counts.txt"),
+    *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
+)
+FEW_STATES = 3_000
+"""Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""
+
+
+class RefusedError(Exception):
+    """A search or a command did not end as it has to."""
+
+
+class Figure(NamedTuple):
+    """A number of states that a file records for a search which is no listed scope."""
+
+    name: str
+    file: str
+    before: str
+    """A regex for the text from the start of the entry up to the number."""
+    states: int
+    limit: int
+    """By default the search is repeated only if `states` is less than this."""
+    build: Callable
+    is_broken: bool = False
+    """Whether the search ends in a known counterexample."""
+
+
+def figures() -> Iterator[Figure]:
+    """Yield the sizes of remedies, assumptions, `necessity.toml` and raised bounds."""
+
+    def states_of(key, name):
+        return rf'\n{key} = "{name}"$.*?^states = '
+
+    for it in (each for each in FINDINGS if each.remedy):
+        failing = sorted(it.remedy.failing_in(it.scope, it.scope))
+        build = partial(build_without_laws, partial(it.remedy.build, it.scope), failing)
+        before = states_of("name", it.name)
+        yield Figure(it.name, FINDINGS_FILE, before, it.remedy.states, SMALL_STATES, build)
+    for it in (each for each in ASSUMPTIONS if each.law is None):
+        before = states_of("name", it.name)
+        yield Figure(it.name, ASSUMPTIONS_FILE, before, it.states, SMALL_STATES, it.build)
+    for it in (
+        each for each in read_entries().values() if each.change and each.states != UNCOUNTED
+    ):
+        build = partial(build_without_laws, partial(FAULTS[it.change].put_into, it.scope), [it.law])
+        yield Figure(it.law, NECESSITY_FILE, states_of("law", it.law), it.states, FEW_STATES, build)
+    for it in (each for each in BEYOND if each.ended != OPEN):
+        before = rf'\n\["?{re.escape(it.scope)}"?\.beyond\]$.*?^{it.bound} = \["[^"]*", '
+        build = scope_named(it.name).build
+        yield Figure(it.name, SCOPES_FILE, before, it.states, FEW_STATES, build, bool(it.ended))
+
+
+def with_states(text: str, figure: Figure, states: int) -> str:
+    """Return the text of a figure's file with another number of states for it."""
+    found = re.search(rf"{figure.before}([\d_]+)", text, re.MULTILINE | re.DOTALL)
+    assert found is not None and int(found[1]) == figure.states, figure.name  # noqa: PT018 - one fact
+    return text[: found.start(1)] + f"{states:_}" + text[found.end(1) :]
+
+
+def record_figures(chosen: list[Figure], root: Path = ROOT) -> None:
+    """Search each figure's model, and write its size. Refuse if a verdict has changed."""
+    jobs = [Job(each.build, is_small=True) for each in chosen]
+    with Searches() as searches:
+        reports = dict(searches.all(jobs, cores()))
+    for at, figure in enumerate(chosen):
+        report = reports.get(at)
+        if report is None or (report.trace is not None) != figure.is_broken:
+            raise RefusedError(f"{figure.name} in {figure.file} does not end as recorded")
+        if report.states != figure.states:
+            file = root / figure.file
+            file.write_text(with_states(file.read_text("utf-8"), figure, report.states), "utf-8")
+
+
+def renumber_survivors() -> None:
+    """Give each listed survivor whose number an edit has shifted the new name of its change."""
+    file, mutants = ROOT / "checker/tools/mutants/survivors.toml", mutants_of(ROOT / "reference")
+    outdated, names = outdated_survivors(survivors(), mutants), {}
+    for old in (each for each in survivors() if each.name in outdated):
+        site = old.name.rpartition(":")[0] + ":"
+        same = [it.name for it in mutants if it.name.startswith(site) and it.change == old.change]
+        if len(same) == 1:
+            names[old.name] = same[0]
+    text = file.read_text("utf-8")
+    file.write_text(
+        re.sub(r'(?m)(?<=^name = ").*(?="$)', lambda it: names.get(it[0], it[0]), text), "utf-8"
+    )
+
+
+@contextmanager
+def restored_on_error(files: list[Path]) -> Iterator[None]:
+    """Give the files their old content again if the block raises, or is interrupted."""
+    old = {each: each.read_bytes() for each in files}
+    try:
+        yield
+    except BaseException:
+        for each, content in old.items():
+            each.write_bytes(content)
+        raise
+
+
+def run_command(*arguments: str) -> None:
+    """Run `malachi-model` in a process of its own, and refuse unless it exits with 0."""
+    shown = " ".join(["malachi-model", *arguments[:2], *["..."] * (len(arguments) > 2)])
+    print(f"== {shown}", flush=True)  # noqa: T201 - a script
+    command = [sys.executable, "-m", "malachi_model.checker", *arguments]
+    if subprocess.run(command, cwd=ROOT, check=False).returncode:
+        raise RefusedError(f"`{shown}` failed")
+
+
+def record_sizes(limit: int | None) -> int:
+    """Record the default scopes and the small searches; return how many larger ones are left."""
+    others = [each for each in SCOPES if each.size and each.level is not Level.QUICK]
+    small = [each.name for each in others if each.size.states < (limit or SMALL_STATES)]
+    every = list(figures())
+    chosen = [each for each in every if each.states < (limit or each.limit)]
+    run_command("check", "--record")
+    run_command("check")  # this adds the defects and findings
+    if small:
+        run_command("check", "--record", *small)
+    record_figures(chosen)
+    return len(others) - len(small) + len(every) - len(chosen)
+
+
+def main(limit: int | None = None) -> str | None:
+    """Record the sizes, the listed mutants, the pictures and a page; return why not, or None."""
+    try:
+        with restored_on_error([ROOT / each for each in RECORDS]):
+            left = record_sizes(limit)
+    except RefusedError as error:
+        return f"nothing is recorded: {error}"
+    print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
+    renumber_survivors()
+    (ROOT / "docs/reference/commands.md").write_text(manual.page(), "utf-8")
+    try:
+        run_command("draw")
+        run_command("spec", "--break")
+    except RefusedError as error:
+        return f"the sizes are recorded, but {error}"
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(main(*map(int, sys.argv[1:2])))
