@@ -77,7 +77,7 @@ def figures() -> Iterator[Figure]:
         build = partial(build_without_laws, partial(FAULTS[it.change].put_into, it.scope), [it.law])
         yield Figure(it.law, NECESSITY_FILE, states_of("law", it.law), it.states, FEW_STATES, build)
     for it in (each for each in BEYOND if each.ended != OPEN):
-        before = rf'\n\["?{re.escape(it.scope)}"?\.beyond\]$.*?^{it.bound} = \["[^"]*", '
+        before = rf'\n\["?{re.escape(it.scope)}"?\.beyond\]$.*?^"?{it.bound}"? = \["[^"]*", '
         build = scope_named(it.name).build
         yield Figure(it.name, SCOPES_FILE, before, it.states, FEW_STATES, build, bool(it.ended))
 

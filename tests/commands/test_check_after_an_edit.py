@@ -370,17 +370,19 @@ def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
 
 
 def test_a_field_that_no_rule_reads_is_named_and_can_be_kept_out_of_the_states(copy):
-    path = "reference/frontend.py"
+    path, rule = "reference/frontend.py", "reference/refreshing.py"
     text = (copy.root / path).read_text("utf-8")
-    setting = copy.with_first_line(ROLLING, "record_seal", "front = replace(front, shown=True)")
+    setting = copy.with_first_line(
+        rule, "put_cache", "front = replace(front, shown=view == front.view)"
+    )
 
     def checked(default):
         field = f"\n    shown: bool = {default}\n\n\ndef open("
         with (
             copy.edited(path, text.replace("\n\n\ndef open(", field)),
-            copy.edited(ROLLING, setting),
+            copy.edited(rule, setting),
         ):
-            return copy.run("check", WRITING)
+            return copy.run("check", REFRESHING)
 
     compared, ignored = checked("False"), checked("field(default=False, compare=False)")
 

@@ -57,7 +57,8 @@ def test_a_check_tells_what_was_sampled_apart_from_what_was_searched(capsys):
     said = capsys.readouterr().out
 
     assert "Sampled, which proves nothing: 12 random runs of the repaired protocol" in said
-    assert said.splitlines()[-1].startswith("holds: 1 scope, 140 states")
+    states = scope_named("client-wiping-repaired").size.states
+    assert said.splitlines()[-1].startswith(f"holds: 1 scope, {states:,} states")
 
 
 @pytest.mark.slow

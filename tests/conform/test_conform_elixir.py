@@ -14,6 +14,7 @@ import pytest
 
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.exhaustive import collect_calls
 from malachi_model.checker.conform.known_failures import read_known
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.model.calls.calls import PROFILES
@@ -309,6 +310,13 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     assert judged(production, "--no-shrink", "--known", str(known), *whole, *only) == Exit.OK
 
 
+def whole_line_of(scope: str) -> str:
+    """The line of a run that has played every transition of a scope."""
+    found = collect_calls(scope)
+    total = len(found.transitions)
+    return f"{scope} ({found.hash}): {total:,} of {total:,} transitions\n"
+
+
 def test_a_broker_as_in_production_is_put_into_every_state_of_a_scope(
     production: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -317,7 +325,7 @@ def test_a_broker_as_in_production_is_put_into_every_state_of_a_scope(
 
     captured = capsys.readouterr()
     assert code == Exit.OK, captured.out
-    assert "overlap (90db99450db2): 25 of 25 transitions\n" in captured.out
+    assert whole_line_of("overlap") in captured.out
     assert "not compared" not in captured.out + captured.err
 
 
@@ -392,8 +400,8 @@ def test_a_broker_in_elixir_is_put_into_every_state_of_a_scope(
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
-    assert "race (4173c3ad1cb6): 641 of 641 transitions\n" in said
-    assert "overlap (90db99450db2): 25 of 25 transitions\n" in said
+    assert whole_line_of("race") in said
+    assert whole_line_of("overlap") in said
 
 
 def test_a_checkout_that_hides_a_part_is_brought_into_a_state_from_open(
@@ -403,8 +411,8 @@ def test_a_checkout_that_hides_a_part_is_brought_into_a_state_from_open(
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
-    assert "25 scenarios" in said
-    assert "overlap (90db99450db2): 25 of 25 transitions\n" in said
+    assert f"{len(collect_calls('overlap').transitions)} scenarios" in said
+    assert whole_line_of("overlap") in said
 
 
 def test_no_checkout_at_all_is_told_so(

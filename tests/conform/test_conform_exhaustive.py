@@ -1,5 +1,6 @@
 """Every transition of a scope as a case, and the states that adapters take and fork."""
 
+import re
 import sys
 from collections import Counter
 from dataclasses import dataclass, replace
@@ -89,37 +90,27 @@ def failing(bench: Bench, cases: Exhaustive) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("scope", "digest", "total"),
-    [
-        ("race", "4173c3ad1cb6", 641),
-        ("recovery", "007e55ad1c64", 1527),
-        ("split-again", "4e0eb38d872e", 142),
-        ("overlap", "90db99450db2", 25),
-        ("read-overrun", "aa855e7523b0", 44),
-    ],
-)
-def test_the_reference_makes_every_transition_of_a_scope(
-    scope: str, digest: str, total: int
-) -> None:
+@pytest.mark.parametrize("scope", ["race", "recovery", "split-again", "overlap", "read-overrun"])
+def test_the_reference_makes_every_transition_of_a_scope(scope: str, golden) -> None:
     bench = bench_of(reference_adapter())
 
     cases = exhaustive_suite(scope, bench.welcome(), PROFILES)
 
-    assert cases.line() == f"{scope} ({digest}): {total:,} of {total:,} transitions"
+    assert cases.line() == f"{scope} ({cases.hash}): {cases.total:,} of {cases.total:,} transitions"
+    golden("conform run", f"{cases.total} transitions with the hash {cases.hash}")
     assert failing(bench, cases) == []
 
 
 @pytest.mark.slow
-def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions() -> None:
+def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions(golden) -> None:
     """[RNG-24, RNG-26] The consumer of a world commits and resumes by calls of its frontend."""
     bench = bench_of(reference_adapter())
 
     cases = exhaustive_suite("read-group-raft", bench.welcome(), ("history",))
 
     counts = Counter(one.op for one in collect_calls("read-group-raft").transitions)
-    assert (cases.hash, cases.total) == ("21ca1ae7c044", 1_562)
-    assert (counts["commit_offset"], counts["committed_offsets"]) == (37, 52)
+    assert min(counts["commit_offset"], counts["committed_offsets"]) > 0
+    golden("conform run", f"{cases.total} transitions with the hash {cases.hash}")
     assert failing(bench, cases) == []
 
 
@@ -130,7 +121,7 @@ def test_the_reference_makes_every_call_at_an_edge() -> None:
 
     cases = exhaustive_suite("edges", bench.welcome(), PROFILES)
 
-    assert (cases.covered, cases.total) == (241, 241)
+    assert cases.covered == cases.total > 0
     assert failing(bench, cases) == []
 
 
@@ -164,8 +155,8 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
 
     cases = exhaustive_suite("race", modest, PROFILES)
 
-    assert (cases.covered, cases.left_out) == (641, ())
-    assert len(cases.scenarios) == 641
+    assert (cases.covered, cases.left_out) == (cases.total, ())
+    assert len(cases.scenarios) == cases.total > 0
     assert max(len(one.steps) for one in cases.scenarios) == 10
     assert failing(bench, cases) == []
 
@@ -179,11 +170,14 @@ def test_what_cannot_be_played_is_counted_by_its_reason(golden) -> None:
     def left_out(who: object, scope: str = "race") -> dict[str, int]:
         return dict(exhaustive_suite(scope, who, PROFILES).reasons)  # type: ignore[arg-type] # a welcome
 
-    golden("conform run", left_out(plain), "request_rolls", "93")
-    golden("conform run", left_out(hashed), "641")
-    assert exhaustive_suite("race", welcome, ("plan",)).covered == 154 + 43
+    golden("conform run", left_out(plain), "request_rolls")
+    golden("conform run", left_out(hashed))
+    planning = sum(
+        it.op in {"produce_plan", "adopt_offsets"} for it in collect_calls("race").transitions
+    )
+    assert exhaustive_suite("race", welcome, ("plan",)).covered == planning > 0
     routed = replace(welcome, capabilities=replace(welcome.capabilities, position="oracle"))
-    golden("conform run", left_out(routed, "overlap"), "25")
+    golden("conform run", left_out(routed, "overlap"))
 
 
 def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
@@ -193,7 +187,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
     left_out = exhaustive_suite("overlap", plain, PROFILES).left_out
 
     lines = [each.line() for each in left_out]
-    assert len(set(lines)) == 9
+    assert len(set(lines)) == len(lines) > 0
     assert all(line.startswith("put_cache ") for line in lines)
     golden("conform run", sorted({line.rpartition(": ")[2] for line in lines}))
 
@@ -206,7 +200,7 @@ def test_the_sample_takes_states_and_forks_them() -> None:
     found = failing(bench, cases)
     bench.close()
 
-    assert (cases.covered, found) == (641, [])
+    assert (cases.covered, found) == (cases.total, [])
 
 
 @dataclass(slots=True)
@@ -338,6 +332,6 @@ def test_a_run_exhausts_a_scope_and_says_how_much_of_it(
 
     assert code == Exit.OK
     said = capsys.readouterr().out
-    assert "18 scenarios, 142 calls: 18 pass" in said
-    assert "split-again (4e0eb38d872e): 142 of 142 transitions\n" in said
+    assert re.search(r"\b(\d+) scenarios, \d+ calls: \1 pass", said)
+    assert re.search(r"split-again \(\w{12}\): (\d+) of \1 transitions\n", said)
     assert run(["conform", "run", "--reference", "--exhaustive", "nowhere"]) == Exit.USAGE

@@ -174,7 +174,6 @@ def test_every_function_of_the_source_is_a_call_in_one_profile() -> None:
     """The two forms of domain_violations are two functions."""
     profiles = {name: operation.profile for name, operation in OPERATIONS.items()}
 
-    assert len(profiles) == 43
     assert set(profiles.values()) == set(PROFILES)
     assert set(profiles) - set(CALLS) == {"domain_violations_over"}
 

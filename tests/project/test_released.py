@@ -75,14 +75,14 @@ def test_every_listed_difference_has_a_reason_and_changes_a_released_value():
 
 def test_a_listed_place_is_still_compared_and_the_printed_entry_lists_its_change():
     today = expected(THIRD)["scopes"]
-    today["roll"]["states"] += 1
+    today["roll"]["sentence"] += "!"
     today["faults"]["needs"] = "null"
     del today["restart"]
 
     entry = tomllib.loads(unlisted("scopes", today))["difference"]
 
     assert entry[0]["gone"] == ["scopes/restart"]
-    assert entry[0]["now"].keys() == {"scopes/roll/states", "scopes/faults/needs"}
+    assert entry[0]["now"].keys() == {"scopes/roll/sentence", "scopes/faults/needs"}
     assert unlisted("scopes", today, DIFFERENCES + entry) == ""
 
 

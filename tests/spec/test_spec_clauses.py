@@ -8,6 +8,7 @@ from typing import get_args
 import pytest
 
 import malachi_model.spec.clauses
+from malachi_model.checker.tools.traceability import clauses as traceability
 from malachi_model.spec.clauses import (
     CHAPTERS,
     Clause,
@@ -33,53 +34,7 @@ PREFIXES = {
 RETIRED = (("ROL", 45),)
 """Clauses that were taken out; their numbers are never given again."""
 CITATION = re.compile(rf"\b(?:{'|'.join(PREFIXES.values())})-\d+\b")
-FUNCTIONS = frozenset(
-    (
-        "active_range_ids",
-        "active_roll",
-        "adopt_offsets",
-        "apply_heal",
-        "apply_heal_reply",
-        "bind_topic_policy",
-        "commit_offset",
-        "committed_offsets",
-        "create_topic",
-        "delete_segment",
-        "domain_violations",
-        "drop_stale_active_segments",
-        "due_rolls",
-        "fences_to_send",
-        "forget_fence",
-        "forget_sealed",
-        "is_awaiting_fence",
-        "is_unrecovered",
-        "journal",
-        "merge_ranges",
-        "metadata",
-        "open",
-        "produce",
-        "produce_plan",
-        "put_cache",
-        "range_awaiting_fence",
-        "read",
-        "read_consume",
-        "read_history",
-        "record_fence",
-        "record_seal",
-        "replay_journal",
-        "request_rolls",
-        "seed_range_state",
-        "seed_unrecovered_range",
-        "set_broker_attributes",
-        "set_brokers",
-        "split_range",
-        "stream_history",
-        "take_journal",
-        "topic_policy_name",
-        "topics_bound_to",
-    )
-)
-"""Those of a frontend; one of them, domain_violations, has two forms."""
+FUNCTIONS = frozenset(traceability.FUNCTIONS)
 NEIGHBOURS = frozenset(
     (
         "age_rolls",

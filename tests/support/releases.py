@@ -11,6 +11,7 @@ DATA = Path(__file__).parents[1] / "data" / "released"
 RELEASES = ("b3ba119", "9734c5a", "2ce192f1")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
+SIZES = ("states", "transitions", "depth")
 GONE = object()
 
 
@@ -32,8 +33,9 @@ def comparable(value):
 
 
 def by_name(report, kind):
-    """Return the rows of a report by name, so that new rows may come anywhere."""
-    return comparable({row["name"]: row for row in report[kind]})
+    """Return the rows of a report by name, without sizes: `scopes.toml` alone records those."""
+    rows = ({key: row[key] for key in row if key not in SIZES} for row in report[kind])
+    return comparable({row["name"]: row for row in rows})
 
 
 def rows_of(release):

@@ -73,7 +73,7 @@ def report_missing(root: Path = ROOT) -> Exit:
     require_checkout("spec --missing", root)
     rows = clause_rows(root)
     lines = [
-        *(hole for row in rows for hole in row.holes()),
+        *(link for row in rows for link in row.missing_links()),
         *unmentioned_names(tuple(row.clause for row in rows)),
         *missing_mentions(root),
         *missing_draws(),

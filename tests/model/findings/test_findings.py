@@ -140,7 +140,7 @@ def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
 
 
 def test_a_remedy_of_another_size_is_a_problem(golden) -> None:
-    (problem,) = problems_of(with_remedy(small("F25"), states=35))
+    (problem,) = problems_of(with_remedy(small("F25"), states=remedy_of(small("F25")).states + 1))
 
     golden("findings", problem)
 

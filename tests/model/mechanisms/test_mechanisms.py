@@ -242,7 +242,7 @@ def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
         "-m",
         "malachi_model.checker",
         "check",
-        "batches",
+        "race",
         "--format",
         "json",
     ]
@@ -252,7 +252,7 @@ def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     )
 
     (found,) = json.loads(done.stdout)["scopes"]
-    scope = scope_named("batches")
+    scope = scope_named("race")
     assert scope is not None
     assert scope.size == Size(found["states"], found["transitions"], found["depth"])
     assert found["verdict"] == "holds"

@@ -160,6 +160,7 @@ def test_the_table_has_four_forms(table: tuple[ClauseRow, ...]) -> None:
 
 def test_a_form_of_the_table_is_no_form_of_a_chapter(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "rolling", "--format", "html"]) == Exit.USAGE
+    assert run(["spec", "rolling", "--missing"]) == Exit.USAGE
     assert "--trace" in capsys.readouterr().err
 
 
@@ -171,3 +172,9 @@ def test_the_command_finds_no_hole(capsys: pytest.CaptureFixture[str]) -> None:
 def test_the_command_shows_the_clauses_that_are_named(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--trace", "ROL-7"]) == Exit.OK
     assert "forget_sealed" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_no_clause_call_act_or_promise_lacks_a_part(capsys: pytest.CaptureFixture[str]) -> None:
+    """The guide "Change a rule" shows the lines for a feature that lacks some."""
+    assert (run(["spec", "--missing"]), capsys.readouterr().out) == (Exit.OK, "0 parts missing\n")
