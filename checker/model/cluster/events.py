@@ -86,6 +86,17 @@ class Traced(Cluster):
         self._task = task.name
         super().perform(task)
 
+    def play(self, task: Task, fault_at: int | None) -> list[Happened]:
+        """Run a task, with its messages if atomic and a fault at `fault_at`; return the events."""
+        self.is_whole, self.fault_at = task.is_whole, fault_at
+        self.scripted = task.fault.split(" and ") if task.fault else []
+        pending = [task]
+        while pending:
+            self.following = []
+            self.perform(pending.pop())
+            pending += self.following[::-1] if task.is_whole else ()
+        return self.events
+
     def make_call(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
@@ -251,18 +262,3 @@ class Traced(Cluster):
             return OuterEvent("store_fence", args, log.latch, self.name)
         call = "store_copy" if change.action == "copy" else "store_cut" if log else "store_drop"
         return OuterEvent(call, args | {"log": log, "view": self.front.view}, OK, self.name)
-
-
-def events_of_task(
-    setup: Setup, rules: Rules, parts: Sequence[Hashable], task: Task, fault_at: int | None
-) -> list[Happened]:
-    """Run a task in the state `parts`, with a fault at point `fault_at`; return its events."""
-    cluster = Traced(setup, rules, parts)
-    cluster.is_whole, cluster.fault_at = task.is_whole, fault_at
-    cluster.scripted = task.fault.split(" and ") if task.fault else []
-    pending = [task]
-    while pending:
-        cluster.following = []
-        cluster.perform(pending.pop())
-        pending += cluster.following[::-1] if task.is_whole else ()
-    return cluster.events

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.cluster.events import Happened, events_of_task
+from malachi_model.checker.model.cluster.events import Happened, Traced
 from malachi_model.checker.model.cluster.judging import JudgedRule, cluster_model
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.scripts import actors_of
@@ -121,16 +121,27 @@ def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterat
         notes, _ = stepper.judged(notes, done.told)
 
 
+def tasks_in(
+    step: Step, before: Mapping[str, Hashable], label: str
+) -> Iterator[tuple[Stepper, Parts, Task, int | None]]:
+    """Yield each task of the step's outcome that has the given label.
+
+    With a task come its stepper, the state in which it begins, and the point of its fault, if any.
+    """
+    space, state, move = _move_labelled(step, before, label)
+    stepper, node = space.stepper, state[1]
+    for task, fault_at in space.tasks_of_move(state, move):
+        yield stepper, stepper.parts_of(node), task, fault_at
+        node = stepper.effects(node, stepper.work(task))[0][0]
+
+
 def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
     """Return the events of the step's outcome that has the given label."""
-    space, state, move = _move_labelled(step, before, label)
-    stepper, node, events = space.stepper, state[1], list[Happened]()
-    for task, fault_at in space.tasks_of_move(state, move):
-        events += events_of_task(
-            stepper.setup, stepper.rules, stepper.parts_of(node), task, fault_at
-        )
-        node = stepper.effects(node, stepper.work(task))[0][0]
-    return events
+    return [
+        event
+        for stepper, parts, task, fault_at in tasks_in(step, before, label)
+        for event in Traced(stepper.setup, stepper.rules, parts).play(task, fault_at)
+    ]
 
 
 def unreachable_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
