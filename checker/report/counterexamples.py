@@ -5,13 +5,14 @@ would get.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.messages import ShownStep, steps_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
@@ -23,22 +24,28 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.cases.exporting import ExportedRun
 
 
-def story(trace: Trace, command: str | None = None) -> str:
-    """Format a trace as text that ends with the broken invariant and any rerun `command`."""
-    return "\n".join(_trace_lines(trace, command))
+def story(trace: Trace, command: str | None = None, steps: Sequence[ShownStep] = ()) -> str:
+    """Format a trace as text that ends with the broken invariant and any rerun `command`.
+
+    `steps` has the messages of each step, if they are known.
+    """
+    return "\n".join(_trace_lines(trace, command, steps or unexplained_steps(trace)))
 
 
-def _trace_lines(trace: Trace, command: str | None) -> Iterator[str]:
-    """Yield the steps of a trace with their changes, and then the invariant that breaks."""
+def unexplained_steps(trace: Trace) -> list[ShownStep]:
+    """Return the steps of a trace with their labels only."""
+    return [ShownStep(move.label) for move in trace.moves]
+
+
+def _trace_lines(trace: Trace, command: str | None, steps: Sequence[ShownStep]) -> Iterator[str]:
+    """Yield each step with its messages and changes, and then the invariant that breaks."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
     width = len(str(len(trace.moves)))
-    for number, (move, (before, after)) in enumerate(
-        zip(trace.moves, pairwise(states), strict=True), 1
-    ):
+    for number, (step, (before, after)) in enumerate(zip(steps, pairwise(states), strict=True), 1):
         if trace.loop == number - 1:
             yield "And for ever:"
-        yield f"{number:>{width}}. {move.label}"
-        for line in diff_lines(before, after) or ("nothing changes",):
+        yield f"{number:>{width}}. {step.label}"
+        for line in (*step.lines(), *(diff_lines(before, after) or ("nothing changes",))):
             yield f"{'':>{width}}    {line}"
     if trace.remark:
         yield trace.remark
@@ -54,11 +61,15 @@ def displayed_trace(scope: Scope, trace: Trace) -> Trace:
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
-def trace_report(scope: Scope, trace: Trace, command: str) -> str:
-    """Format a counterexample as text, with the clause of its invariant and a rerun command."""
+def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
+    """Format a counterexample as text, with the clause of its invariant and a rerun command.
+
+    Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
+    """
+    told = story(displayed_trace(scope, trace), steps=steps or steps_of(scope.build(), trace))
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
-    return f"{story(displayed_trace(scope, trace))}{said}\nSee it again: {command}"
+    return f"{told}{said}\nSee it again: {command}"
 
 
 def trace_json(trace: Trace) -> dict[str, object]:

@@ -9,12 +9,14 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding
+from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.report.explanations import finding_facts, step_justifications
+from malachi_model.checker.report.messages import steps_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.exits import Exit, unknown_name
@@ -236,7 +238,8 @@ def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
             say(record.words)
         if is_told and each.trace is not None:
             again = f"malachi-model {record.kind}s {record.name}{record.options}"
-            say(counterexamples.trace_report(scope_of(record), each.trace, again))
+            steps = steps_of(record.build(), each.trace, hole_of(record.name))
+            say(counterexamples.trace_report(scope_of(record), each.trace, again, steps))
         for line in record.more if is_told else ():
             say(line)
         if each.problem is not None:

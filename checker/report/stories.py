@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.report import sequence_diagrams
 from malachi_model.checker.report.counterexamples import displayed_trace, trace_json
@@ -19,7 +20,7 @@ from malachi_model.checker.report.explanations import (
     heading_of,
 )
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.sequence_diagrams import diagram_of_trace
+from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, diagram_of_trace
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -72,6 +73,11 @@ class DisplayedRun:
     trace: Mapping[str, object] | None = None
     legend: tuple[str, ...] = ()
     """Lines that explain the names in the steps."""
+    scene: SequenceDiagram | None = None
+
+    def message_lines(self, number: int) -> list[str]:
+        """Return the messages and marks of the step with this number, counted from 1."""
+        return [*self.scene.steps[number - 1].lines()] if self.scene else []
 
 
 def heading(found: Explanation) -> str:
@@ -150,6 +156,7 @@ def _plain_run(found: Explanation, told: DisplayedRun) -> Iterator[str]:
         if told.loop == number - 1:
             yield FOREVER
         yield f"{number}. {phrase}"
+        yield from (f"     {line}" for line in told.message_lines(number))
         yield from change_lines(rows)
     if told.remark:
         yield told.remark
@@ -243,7 +250,8 @@ def escape_cell(text: str) -> str:
 def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
     """Prepare a counterexample for display: its steps and its sequence diagram."""
     scope, law = scope_of(record), trace.law
-    scene = diagram_of_trace(record.build(), trace, scope.roles)
+    scene = diagram_of_trace(record.build(), trace, hole_of(record.name))
+    changes = step_changes(displayed_trace(scope, trace))
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
     example = f"An example that breaks it: {heading_of(record.name, record.title)}"
@@ -256,13 +264,14 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
     legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
     return DisplayedRun(
         words=f"{caption}, in the scope {record.scope}",
-        steps=tuple(step_changes(displayed_trace(scope, trace))),
+        steps=tuple((step.label, rows) for step, rows in zip(scene.steps, changes, strict=True)),
         loop=trace.loop,
         remark=trace.remark,
         diagram=sequence_diagrams.sequence_diagram(scene, notes),
         again=f"malachi-model {again}",
         trace=trace_json(displayed_trace(scope, trace)),
         legend=tuple(legend),
+        scene=scene,
     )
 
 
@@ -294,15 +303,15 @@ def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
     }
 
 
-def step_changes(trace: Trace) -> Iterator[tuple[str, tuple[FieldChange, ...]]]:
-    """Yield the label of each step of a trace, with a row for each field that it changed."""
+def step_changes(trace: Trace) -> Iterator[tuple[FieldChange, ...]]:
+    """Yield for each step of a trace a row for each field that it changed."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
-    for move, (before, after) in zip(trace.moves, pairwise(states), strict=True):
+    for before, after in pairwise(states):
         changed = (each for name in before for each in differences(before[name], after[name], name))
         changes = (
             FieldChange(each.path, shown(each.before), shown(each.after)) for each in changed
         )
-        yield move.label, tuple(changes)
+        yield tuple(changes)
 
 
 if TYPE_CHECKING:
@@ -350,6 +359,7 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
         if told.loop == number - 1:
             yield Text(FOREVER)
         yield Text(f"{number}. {phrase}", style="bold")
+        yield from (Padding(Text(line), (0, 0, 0, 3)) for line in told.message_lines(number))
         changed = Table("place", "before", "after")
         for row in rows:
             changed.add_row(*map(Text, row))
@@ -454,12 +464,10 @@ def story_of(found: Explanation, trace: Trace) -> Story:
     record = search_behind(found)
     notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
-    scope = scope_of(record)
-    svg = sequence_diagrams.sequence_svg(
-        diagram_of_trace(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
-    )
-    tables = state_tables(displayed_trace(scope, trace))
-    return Story(found, displayed_run(found, record, trace), svg, tables, trace)
+    told = displayed_run(found, record, trace)
+    assert told.scene is not None, "a displayed counterexample has a diagram"
+    svg = sequence_diagrams.sequence_svg(told.scene, f"{record.name} {record.title}", notes)
+    return Story(found, told, svg, state_tables(displayed_trace(scope_of(record), trace)), trace)
 
 
 def search_behind(found: Explanation) -> ExpectedSearch:

@@ -1,13 +1,17 @@
 """Pictures are made from code and traces, can be read by everybody, and are not stale."""
 
+import shutil
 from dataclasses import replace
+from itertools import permutations
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
+from playwright.sync_api import sync_playwright
 
 from bench import picture
-from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.holes import FOREMOST
+from malachi_model.checker.model.findings.today import HOLES, status_of
 from malachi_model.checker.report.diagrams import (
     GraphDrawing,
     NoRendererError,
@@ -16,14 +20,14 @@ from malachi_model.checker.report.diagrams import (
     drawings,
     render_svg,
 )
-from malachi_model.checker.report.explanations import explain_defect
+from malachi_model.checker.report.messages import Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import (
-    DiagramEvent,
     SequenceDiagram,
     sequence_svg,
 )
-from malachi_model.checker.report.stories import FieldRow, state_tables, stories
+from malachi_model.checker.report.stories import FieldRow, Story, state_tables, stories
 from malachi_model.checker.search.report import LawReport, Move, Trace
+from malachi_model.checker.tools.explain.by_name import explanation_of
 
 FOLDER = Path(__file__).resolve().parents[2] / "diagrams"
 SVG = "{http://www.w3.org/2000/svg}"
@@ -32,6 +36,12 @@ SVG = "{http://www.w3.org/2000/svg}"
 def committed(name: str) -> str:
     """A committed picture."""
     return (FOLDER / name).read_text("utf-8")
+
+
+def story_named(name: str) -> Story:
+    """The story of a defect or a finding."""
+    (story,) = stories([explanation_of(name)])
+    return story
 
 
 @pytest.fixture(scope="module")
@@ -59,10 +69,55 @@ def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(
 
 def test_the_picture_of_a_counterexample_is_not_stale() -> None:
     """One is committed, for the manual; `malachi-model draw` and the site make all of them."""
-    (story,) = stories([explain_defect(each) for each in DEFECTS if each.name == "D02"])
+    story = story_named("D02")
 
     assert committed("D02.mmd") == story.told.diagram
     assert committed("D02.svg") == story.svg
+
+
+def test_the_picture_of_the_readme_is_that_of_the_worst_bug_and_not_stale() -> None:
+    """Run `malachi-model draw`, and commit what it writes of this finding."""
+    name = status_of(HOLES[0]).finding
+
+    assert committed(f"{name}.svg") == story_named(name).svg
+
+
+FAULTS_OF_LAYOUT = """() => [...document.querySelectorAll("svg")].flatMap((svg) => {
+  const box = (each) => each.getBoundingClientRect(), texts = [...svg.querySelectorAll("text")];
+  const holds = (a, b) => a.left <= b.left && b.right <= a.right
+    && a.top <= b.top && b.bottom <= a.bottom;
+  const meets = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 0.5
+    && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 1;
+  const arrows = [...svg.querySelectorAll("line:not(.life)")].map(box)
+    .map(({ left, right, top }) => ({ left, right, top: top - 1, bottom: top + 1 }));
+  return texts.filter((text) => !holds(box(text.parentNode.firstChild), box(text))
+    || !holds(box(svg), box(text))
+    || texts.some((other) => other !== text && meets(box(text), box(other)))
+    || arrows.some((it) => meets(box(text), it))
+  ).map((text) => text.textContent);
+})"""
+
+
+@pytest.mark.slow
+def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow() -> None:
+    """The five worst bugs, and texts that are too long for any lane, on a desk and on a phone."""
+    if (chromium := shutil.which("chromium")) is None:
+        pytest.skip("needs Chromium: apt install chromium")
+    wide, lanes = "W" * 90 + " and more words" * 9, ("f1", "W" * 40, "b1")
+    kinds = ("says", "answers", "loses")
+    sent = [Message(kind, *ends, wide) for kind in kinds for ends in permutations(lanes, 2)]
+    step = ShownStep(wide, (*sent, *(Message("does", it, it, wide) for it in lanes)), HOLES[:1])
+    drawn = [story_named(status_of(each).finding).svg for each in HOLES[:FOREMOST]]
+    drawn.append(sequence_svg(SequenceDiagram(lanes, (step,)), "Long", [wide]))
+
+    with sync_playwright() as driver:
+        page = driver.chromium.launch(executable_path=chromium).new_page()
+        page.set_content("".join(drawn))
+        for width in (1400, 390):
+            page.set_viewport_size({"width": width, "height": 900})
+            assert page.evaluate(FAULTS_OF_LAYOUT) == []
+        page.add_style_tag(content="svg text { font-size: 17px; }")
+        assert page.evaluate(FAULTS_OF_LAYOUT), "the check sees text that is too large"
 
 
 def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
@@ -152,12 +207,14 @@ def test_a_merged_range_descends_from_both_halves() -> None:
 
 def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end(golden) -> None:
     """The description says in words what the picture shows."""
-    lost = DiagramEvent("loses", "f1", "store", "a < b")
-    scene = SequenceDiagram(("f1", "store"), ((lost,),))
+    lost = Message("loses", "f1", "store", "a < b")
+    scene = SequenceDiagram(("f1", "store"), (ShownStep("one", (lost,)),))
 
     root = ET.fromstring(sequence_svg(scene, "Lost", ["Breaks an invariant"]))  # noqa: S314 - our own
     kept = ET.fromstring(  # noqa: S314 - our own
-        sequence_svg(replace(scene, events=((replace(lost, kind="says"),),)), "Kept", [])
+        sequence_svg(
+            replace(scene, steps=(ShownStep("one", (replace(lost, kind="says"),)),)), "Kept", []
+        )
     )
 
     golden("draw", root.findtext(f"{SVG}desc"))

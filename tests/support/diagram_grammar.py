@@ -5,6 +5,7 @@ import re
 PARTICIPANT = re.compile(r" {4}participant (p\d+) as (\S.*)")
 MESSAGE = re.compile(r" {4}(p\d+)(?:->>|-->>|--x)(p\d+): (\S.*)")
 NOTE = re.compile(r" {4}Note over (p\d+)(?:,(p\d+))?: (\S.*)")
+GROUND = re.compile(r" {4}rect rgba\([\d., ]+\)")
 ESCAPED = re.compile(r"#\d+;")
 
 
@@ -13,7 +14,9 @@ def faults_of(diagram: str) -> list[str]:
     first, *lines = diagram.splitlines()
     known: set[str] = set()
     faults = [] if first == "sequenceDiagram" else [first]
-    for line in lines:
+    grounds = "".join("(" if GROUND.fullmatch(it) else ")" * (it == "    end") for it in lines)
+    faults += [grounds] if grounds.replace("()", "") else []
+    for line in (each for each in lines if each != "    end" and not GROUND.fullmatch(each)):
         declared = PARTICIPANT.fullmatch(line)
         used = MESSAGE.fullmatch(line) or NOTE.fullmatch(line)
         if declared is not None:

@@ -8,6 +8,7 @@ from malachi_model.checker.model.cases.case_files import parse, written
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import case_model, case_of
+from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.sequence_diagrams import (
@@ -32,7 +33,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     scope = scope_named(world.scope)
     assert scope is not None
     case = parse(written(case_of(trace, world, scope.show, "case")))
-    scene = diagram_of_trace(case_model(world).model, trace, scope.roles)
+    scene = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
     assert faults_of(sequence_diagram(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)

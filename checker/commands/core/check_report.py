@@ -12,8 +12,14 @@ from malachi_model.checker.model.scopes.naming import parse_name, tolerated_find
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
-from malachi_model.checker.report.counterexamples import displayed_trace, trace_json, trace_report
+from malachi_model.checker.report.counterexamples import (
+    displayed_trace,
+    trace_json,
+    trace_report,
+    unexplained_steps,
+)
 from malachi_model.checker.report.edit_effects import Effect, first_effect
+from malachi_model.checker.report.messages import steps_of
 from malachi_model.checker.report.run_harm import harm_in
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
@@ -405,9 +411,7 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
     effect = first_effect(scope, first.trace, edits.since_last_commit())
-    steps, is_abridged = _counterexample_lines(
-        displayed_trace(scope, first.trace), effect, is_whole=is_whole
-    )
+    steps, is_abridged = _counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
     yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
@@ -427,7 +431,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
     assert report.trace is not None, "an invariant is broken"
     law = report.trace.law
-    yield from _counterexample_lines(displayed_trace(scope, report.trace), None, is_whole=False)[0]
+    yield from _counterexample_lines(scope, report.trace, None, is_whole=False)[0]
     yield f"This breaks {law.name} [{law.clause}]. See it again: {scope.command}"
 
 
@@ -441,22 +445,23 @@ def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
 
 
 def _counterexample_lines(
-    trace: Trace, effect: Effect | None, *, is_whole: bool
+    scope: Scope, trace: Trace, effect: Effect | None, *, is_whole: bool
 ) -> tuple[list[str], bool]:
     """Return the lines of a counterexample, and whether some of its state changes are left out.
 
     The step of `effect` is marked.
     """
+    steps, trace = steps_of(scope.build(), trace), displayed_trace(scope, trace)
     states = [trace.initial, *(move.parts for move in trace.moves)]
     changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
     if is_abridged:
         changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
     lines: list[str] = []
-    for number, (move, said) in enumerate(zip(trace.moves, changed, strict=True), 1):
+    for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1):
         if trace.loop == number - 1:
             lines.append("And for ever:")
-        lines += [f"{number:>2}. {move.label}", *(f"      {line}" for line in said)]
+        lines += [f"{number:>2}. {step.label}", *(f"      {it}" for it in (*step.lines(), *said))]
         if effect is not None and effect.step == number:
             cause = ", ".join(effect.functions) or "the edit"
             lines.append(f"    ^ the first step that differs from the last commit, through {cause}")
@@ -569,4 +574,5 @@ def symbolic_lines(
     yield from (f"  {line}" for line in bound_lines(report))
     if report.trace is not None:
         yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
-        yield trace_report(scope, report.trace, f"malachi-model check --data symbolic {scope.name}")
+        again = f"malachi-model check --data symbolic {scope.name}"
+        yield trace_report(scope, report.trace, again, unexplained_steps(report.trace))

@@ -56,10 +56,7 @@ class Scope:
     """
 
     roles: Mapping[str, str] = field(default_factory=dict)
-    """The roles of state variables in a sequence diagram, where their values do not show them.
-
-    A role is `frontend`, `plane` (the control plane), `store`, `coordinator` or `budget`.
-    """
+    """Has no effect. It is accepted because released programs may pass it."""
     mode: str | None = None
     """The mode, `raft` or `authoritative`; None for a model in which frontends have no views."""
     findings: tuple[str, ...] = ()

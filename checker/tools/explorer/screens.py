@@ -10,6 +10,9 @@ from typing import Any
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import Finding
+from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.report.messages import ShownStep, keep_marks
+from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, sequence_svg
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, decode_text
@@ -47,6 +50,7 @@ class ScreenRequest:
     search: float = 0
     """The time limit, in seconds, for a search for a violation from the current state."""
     save: bool = False
+    draw: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +126,10 @@ class Screen:
     searched: ViolationSearch | None = None
     saved: str = ""
     is_log: bool = False
+    messages: list[str] = field(default_factory=list)
+    """The messages of the current step, and the mark of a hole that opens in it."""
+    diagram: str = ""
+    """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
 
 
 def screen_for(request: ScreenRequest) -> Screen:
@@ -152,12 +160,29 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
         left=left if steps and last not in walk.path else None,
         searched=walk.search(request.search) if request.search else None,
         saved=walk.as_case() if request.save else "",
+        diagram=diagram_of(walk) if request.draw else "",
     )
+
+
+def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
+    """Return the steps of a run, with the marks of its finding's hole or its violations' holes."""
+    steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
+    return keep_marks(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
+
+
+def diagram_of(walk: Walk) -> str:
+    """Return the run up to the current step as a sequence diagram in SVG."""
+    scene = diagram_of_steps(shown_steps(walk)[: walk.at], walk.subject.scope)
+    broken = violations_of_run(walk.past).values()
+    notes = [f"Step {each.step} breaks {each.clause}: {each.sentence}" for each in broken]
+    return sequence_svg(scene, walk.subject.title, notes)
 
 
 def screen_of(walk: Walk) -> Screen:
     """Return the explorer's screen for the step of a run that the user is looking at."""
     subject, guide = walk.subject, guide_of(walk)
+    steps = (ShownStep(walk.path[0].label), *shown_steps(walk))
+    opened = {at: f"⚠ opens the hole {it.holes[0].name}" for at, it in enumerate(steps) if it.holes}
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
@@ -172,10 +197,10 @@ def screen_of(walk: Walk) -> Screen:
         scope=subject.scope,
         notices=walk.notices,
         at=walk.at,
-        labels=[each.label for each in walk.path],
+        labels=[each.label for each in steps],
         breaking=sorted({each.step for each in violations_of_run(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
-        flags={each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
+        flags=opened | {each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
         sides=panels_of(walk),
         choices=sorted(walk.stage.choices(walk.past), key=sort_key),
         ahead="".join(planned[walk.at : walk.at + 1]),
@@ -184,6 +209,7 @@ def screen_of(walk: Walk) -> Screen:
             each for each in rule_menu(subject.scope, subject.rule) if each.name != walk.rule
         ],
         guide=guide,
+        messages=[*steps[walk.at].lines()],
     )
 
 

@@ -10,6 +10,7 @@ from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Set
 from malachi_model.checker.model.cases.old_labels import in_old_wording
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
+from malachi_model.checker.report.messages import ShownStep, folded_label, shown_step
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
@@ -50,6 +51,8 @@ class Visit:
     notes: tuple[str, ...] = ()
     """Remarks to show at this state, for example that the case expects another outcome."""
     following: dict[str, "Visit"] = field(default_factory=dict)
+    shown: tuple[ShownStep, ...] = ()
+    """The steps up to here with their messages; empty in a case of calls."""
 
 
 Path = Sequence[Visit]
@@ -116,7 +119,7 @@ class ModelStepper:
             for step in self.model.steps:
                 for label, values in run_rule(step, [visit.parts[name] for name in step.reads]):
                     after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
-                    token, said = token_of(step.name, label), label
+                    token, said = token_of(step.name, label), folded_label(label)
                     if token in found:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
@@ -145,7 +148,9 @@ class ModelStepper:
             _, step, after, label = self._outcomes(visit)[token]
             of_step = self._judge.step_violations(step, visit.parts, after)
             broken = (*of_step, *self._judge.state_violations(after))
-            visit.following[token] = Visit(after, token, step.name, label, broken)
+            told = shown_step(step, visit.parts, Move(step.name, label, after), visit.shown)
+            steps = (*visit.shown, told)
+            visit.following[token] = Visit(after, token, step.name, label, broken, shown=steps)
         return visit.following.get(token)
 
     def follow(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:

@@ -102,6 +102,7 @@ def screen_lines(screen: Screen, width: int) -> Iterator[str]:
     """Yield the lines of a whole screen, for a terminal that is `width` columns wide."""
     yield " ".join(screen.notices)
     yield from step_lines(screen)[: screen.at + 1][-RECENT:]
+    yield from (f"    {line}" for line in screen.messages)
     if len(screen.sides) > 1 and width >= WIDE:
         half = width // 2 - 2
         columns = (wrap_lines(panel_lines(side), half) for side in screen.sides)

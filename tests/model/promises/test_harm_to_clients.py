@@ -26,7 +26,6 @@ from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.promises.facts import size_of
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.sequence_diagrams import diagram_of_trace
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.producing import encoded_size
@@ -168,12 +167,3 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
 @pytest.mark.parametrize("name", ["a0", "a_", "a-"])
 def test_the_observer_counts_bytes_as_the_reference_does(name):
     assert size_of((record_named(name),)) == encoded_size(record_named(name))
-
-
-def test_a_diagram_of_a_script_shows_who_acts():
-    model = scope_named("client-two-primaries").build()
-
-    events = diagram_of_trace(model, search(model).trace).events
-
-    arrows = [(each.sender, each.receiver) for (each,) in events[:3]]
-    assert arrows == [("f2", "f2"), ("f1", "disks"), ("f2", "disks")]

@@ -15,7 +15,6 @@ from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import implementers, place_of_invariant
 from malachi_model.checker.report.explanations import replacement_places, searched_invariants
 from malachi_model.checker.report.sequence_diagrams import (
-    DiagramEvent,
     diagram_of_trace,
     escape_mermaid,
     sequence_diagram,
@@ -32,8 +31,7 @@ from malachi_model.checker.tools.explain.by_name import (
 )
 from tests.support.diagram_grammar import faults_of
 from tests.support.schemas import validator
-from tests.support.toy_models import diners, relay
-from tests.support.traces_by_hand import taken
+from tests.support.toy_models import diners
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -67,7 +65,8 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
         "the property  S9: A counter is raised or set only",
         "record_seal: Record a seal at what the fence answered",
         "changed code  checker/model/defects/rolling.py:",
-        "3. f1's fence closes s0 at 0\n     s0 at its primary  nothing  ->  no record from 0",
+        "3. f1's fence closes s0 at 0\n     f1 to b3: fence r0.s0\n",
+        "\n     s0 at its primary  nothing  ->  no record from 0",
         "This breaks a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
         "See it again: malachi-model defects D09",
         "\nsequenceDiagram\n",
@@ -122,7 +121,7 @@ def test_the_diagram_alone_is_valid(capsys: pytest.CaptureFixture[str]) -> None:
     diagram = explained("D02", "mermaid", capsys)
 
     assert faults_of(diagram) == []
-    assert 'Note over p2: 2. f1 takes 1 for the "end" of s0' in diagram
+    assert 'Note over p1,p2: 2. f1 takes 1 for the "end" of s0' in diagram
 
 
 def test_the_page_holds_tables_and_the_diagram(capsys: pytest.CaptureFixture[str]) -> None:
@@ -251,83 +250,12 @@ def test_what_the_reference_leaves_to_its_callers_is_kept_by_them() -> None:
     assert [place.file for place in implementers("PRD-18")] == ["reference/calling.py"]
 
 
-PLANE = "control plane"
-FAULTS = [
-    ("f1.1 opens a segment", None),
-    ("f1.1 is lost", "f1.1 is lost on its way"),
-]
-
-
-@pytest.mark.parametrize(
-    ("steps", "events"),
-    [
-        (
-            FAULTS,
-            [
-                DiagramEvent("loses", "f1", "store", "2. f1.1 is lost on its way"),
-                DiagramEvent("answers", "f1", "client", "f1.1 failed"),
-            ],
-        ),
-        (
-            [FAULTS[0], ("f1.1 reaches s0", None), ("f1.1 is lost", None)],
-            [
-                DiagramEvent("loses", "s0", "f1", "3. the answer to f1.1 is lost"),
-                DiagramEvent("answers", "f1", "client", "f1.1 failed"),
-            ],
-        ),
-        (
-            [("f1.1 opens unheard", None)],
-            [
-                DiagramEvent("says", "f1", PLANE, "1. f1 registers a segment and gets no answer"),
-                DiagramEvent("loses", PLANE, "f1", "the answer is lost"),
-            ],
-        ),
-        (
-            [FAULTS[0], ("s0 fails over", None)],
-            [DiagramEvent("does", PLANE, "s0", "2. a failover seals s0 at 0")],
-        ),
-        (
-            [FAULTS[0], ("f1 fences s0", None)],
-            [DiagramEvent("does", "f1", "f1", "2. f1 sends the fence of s0")],
-        ),
-        (
-            [FAULTS[0], ("f1 fences s0", None), ("f1/s0 is lost", None)],
-            [DiagramEvent("loses", "f1", "store", "3. f1's fence of s0 is lost")],
-        ),
-        (
-            [FAULTS[0], ("f1.1 reaches s0", None), ("f1.1 is answered", None)],
-            [
-                DiagramEvent("answers", "s0", "f1", "3. f1 hears that f1.1 is stored at 0"),
-                DiagramEvent("answers", "f1", "client", "f1.1 acknowledged"),
-            ],
-        ),
-    ],
-)
-def test_the_last_step_of_a_trace_is_what_happens_between_participants(
-    steps: list[tuple[str, str | None]], events: list[DiagramEvent]
-) -> None:
-    model, trace = taken("faults", steps)
-
-    scene = diagram_of_trace(model, trace)
-
-    assert list(scene.events[-1]) == events
-
-
 def test_a_world_without_participants_takes_all_steps_itself() -> None:
     model = diners()
     scene = diagram_of_trace(model, trace_of(model))
 
     assert scene.participants == ("diners",)
-    assert {event.kind for events in scene.events for event in events} == {"does"}
-
-
-def test_a_role_that_no_value_tells_is_given() -> None:
-    model = relay(losses=None)
-
-    scene = diagram_of_trace(model, trace_of(model), {"post": "store", "receiver": "coordinator"})
-
-    assert set(scene.participants) <= {"post", "receiver", "relay"}
-    assert "receiver" in scene.participants
+    assert [step.messages for step in scene.steps] == [()] * len(trace_of(model).moves)
 
 
 def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:

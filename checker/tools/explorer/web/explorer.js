@@ -135,6 +135,10 @@ function show(screen) {
   $("sides").querySelectorAll("details").forEach((each, at) => { each.open = opened[at]; });
   fill($("guide"), screen.guide && guide(screen.guide));
   fill($("done"));
+  $("sent").hidden = !screen.scope || !screen.at;
+  fill($("messages"), (screen.messages.length ? screen.messages : ["None between servers."]).map((each) => make("li", each)));
+  fill($("diagram"), screen.diagram && Object.assign(make("img"),
+    { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram" }));
   showChoices(screen);
   showFound(screen.searched);
   const { verdict, violations } = screen.sides[0];
@@ -218,8 +222,9 @@ function guide({ question, text, progress, back, answers, beside, what_if, follo
 function showSteps({ labels, at, breaking, noted, flags }) {
   const rows = $("steps").children;
   labels.forEach((label, step) => {
-    const flag = flags[step] ? ` ${flags[step]}` :
-      breaking.includes(step) ? " ✗ breaks an invariant" : noted.includes(step) ? " ≠ not as the case says" : "";
+    const own = flags[step] ? ` ${flags[step]}` : "";
+    const flag = own + (/[✗≠]/.test(own) ? "" :
+      breaking.includes(step) ? " ✗ breaks an invariant" : noted.includes(step) ? " ≠ not as the case says" : "");
     if (rows[step]?.textContent !== `${step}${label}${flag}`) {
       const words = [make("small", String(step)), make("span", label, flag && make("b", flag))];
       fill(rows[step] ?? $("steps").appendChild(make("li")), button(words, () => go({ at: step })));
@@ -277,6 +282,7 @@ function showFound(found) {
 
 $("back").onclick = back;
 $("forward").onclick = forward;
+$("draw").onclick = () => go({ draw: true });
 $("search").onclick = () => search(SECONDS);
 $("rules").onchange = () => go({ beside: $("rules").value });
 $("copy").onclick = async () => {

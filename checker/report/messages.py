@@ -1,0 +1,504 @@
+"""Derives the messages of each step of a run from its events, and finds where a hole opens.
+
+An event of a call has the requests that the call made and their answers. The cluster also reports
+what clients ask and are told. Text, diagrams and the explorer all show the result.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
+
+from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
+from malachi_model.checker.model.calls.events import Event
+from malachi_model.checker.model.calls.rules import REFERENCE
+from malachi_model.checker.model.cluster.cluster import (
+    CONTROL,
+    SURROUNDINGS,
+    Cluster,
+    error_of,
+    records_text,
+)
+from malachi_model.checker.model.cluster.events import Traced
+from malachi_model.checker.model.cluster.holes import triggered_holes
+from malachi_model.checker.model.cluster.judging import JudgedRule
+from malachi_model.checker.model.cluster.model import tasks_in
+from malachi_model.checker.model.cluster.state import (
+    Callers,
+    Setup,
+    Surroundings,
+    range_name,
+    segment_name,
+)
+from malachi_model.checker.model.findings.holes import CAUSES, Hole
+from malachi_model.checker.model.invariants.subjects import commands_in, effects_of, is_unanswered
+from malachi_model.checker.model.mechanisms.stepping import events_in
+from malachi_model.checker.model.promises import facts, happenings
+from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.search.report import Move, Trace
+from malachi_model.checker.support.wording import counted
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, merged
+from malachi_model.spec import commands, replies
+from malachi_model.spec.maps import Map
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import Cursor, Page, RangeId, Record, SegmentId
+
+CLIENT, PLANE, COORDINATOR, OTHER = "client", "control plane", "coordinator", "other caller"
+READS = frozenset({"read", "read_consume", "stream_history", "read_history"})
+QUERIES = frozenset({"committed_offsets", "topic_policy_name"})
+ANSWERS: Mapping[str, tuple[str, str]] = {
+    "adopt_offsets": ("append", "stored, last offset {last}"),
+    "forget_sealed": ("append", "refused: sealed at {end_offset}"),
+    "record_fence": ("fence", "closed, ends at {end_offset}"),
+    "record_seal": ("fence", "closed, ends at {end_offset}"),
+}
+"""The calls that hand a broker's answer to a frontend, each with the request and the answer."""
+CHANGES: Mapping[str, str] = {"store_copy": "gets", "store_cut": "cuts", "store_drop": "deletes"}
+"""What a broker does with its copy of a segment, by the name of the event."""
+
+ClientFact = facts.Requested | facts.Acknowledged | facts.Refused
+Kind = Literal["says", "answers", "loses", "does"]
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A request, an answer, a lost message, or (`does`) a note on one participant."""
+
+    kind: Kind
+    sender: str
+    receiver: str
+    """The same as the sender for a note."""
+    text: str
+    request: tuple[str, SegmentId] | None = field(default=None, compare=False)
+    """For a request to a broker that a later call answers: `append` or `fence`, and the segment."""
+
+    @property
+    def participants(self) -> tuple[str, ...]:
+        """The sender and the receiver; for a note, only the sender."""
+        return (self.sender,) if self.kind == "does" else (self.sender, self.receiver)
+
+
+@dataclass(frozen=True, slots=True)
+class ShownStep:
+    """One step of a run, with its messages."""
+
+    label: str
+    messages: tuple[Message, ...] = ()
+    holes: tuple[Hole, ...] = ()
+    """The holes that open in this step."""
+
+    @property
+    def marks(self) -> list[str]:
+        """A sentence for each hole that opens in this step."""
+        return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
+
+    def lines(self) -> Iterator[str]:
+        """Yield a line for each message between servers; a request shares one with its answer."""
+        sent = [it for it in self.messages if it.kind != "does" and CLIENT not in it.participants]
+        while sent:
+            first = sent.pop(0)
+            line = f"{first.sender} to {first.receiver}: {first.text}"
+            is_request = first.kind == "says"
+            if is_request and sent and sent[0].kind != "says" and sent[0].sender == first.receiver:
+                line += f" => {sent.pop(0).text}"
+            yield line
+        yield from self.marks
+
+
+def steps_of(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
+    """Return the steps of a counterexample with their messages, marked as by `keep_marks`."""
+    steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
+    for move in trace.moves:
+        shown.append(shown_step(steps[move.step], before, move, shown))
+        before = move.parts
+    return keep_marks(shown, hole, {trace.law.name})
+
+
+def keep_marks(
+    steps: Iterable[ShownStep], hole: Hole | None, broken: AbstractSet[str]
+) -> tuple[ShownStep, ...]:
+    """Keep only the mark of `hole`; if None, those of the holes known to break one of `broken`."""
+    wanted = [hole] if hole else [each for each in CAUSES if not broken.isdisjoint(each.breaks)]
+    return tuple(replace(it, holes=tuple(filter(wanted.__contains__, it.holes))) for it in steps)
+
+
+def shown_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
+    """Return a step with its messages, and with the holes that it is the first to trigger."""
+    log = _MessageLog(earlier, (before, move.parts))
+    if isinstance(step.rule, JudgedRule):
+        _replay_in_cluster(step, before, move.label, log)
+    elif isinstance(before.get("control"), View):
+        _replay_in_small_model(step, before, move.parts, log)
+    opened = log.holes - {each.name for one in earlier for each in one.holes}
+    holes = tuple(each for each in CAUSES if each.name in opened)
+    return ShownStep(folded_label(move.label), tuple(log.messages), holes)
+
+
+def folded_label(label: str) -> str:
+    """Return a step's label; that of a failed audit is cut to its last act, which fails."""
+    acts = label.removeprefix("the audit: ")
+    return label if acts == label else f"the audit fails: {acts.rpartition(' / ')[2]}"
+
+
+def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_MessageLog") -> None:
+    """Add the messages and holes of a step of a small model to `log`."""
+    planes: list[Any] = [before["control"], after["control"]]
+    events = events_in(step, before, after)
+    for at, event in enumerate(events, 1):
+        # The control plane between two commands of one step is not kept.
+        log.add(event, None if any(map(commands_in, events[at:])) else planes[1])
+        log.holes.update(_holes_of_event(event, *planes))
+    log.add_listing(0, planes[1])
+
+
+def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog") -> None:
+    """Add the messages and holes of a step of the cluster to `log`.
+
+    The audit is folded to its last act, which fails, and the acts that change the control plane or
+    a copy. The holes of its other acts count all the same.
+    """
+    tasks = list(tasks_in(step, before, label))
+    for number, (stepper, parts, task, fault_at) in enumerate(tasks, 1):
+        cluster = _ClientTraced(replace(stepper.setup, holes=None), stepper.rules, parts)
+        events = cluster.play(task, fault_at)
+        log.holes |= {each.name for each in cluster.facts if isinstance(each, facts.HoleOpened)}
+        if number < len(tasks) and (cluster.control, cluster.disks) == parts[CONTROL:SURROUNDINGS]:
+            continue
+        first = len(log.messages)
+        for at in range(len(events) + 1):
+            for front, fact in cluster.told.get(at, ()):
+                log.messages.append(_client_message(front, fact))
+            for each in events[at : at + 1]:
+                log.add(each.event, each.after.plane)
+        log.add_listing(first, cluster.control)
+
+
+class _ClientTraced(Traced):
+    """A traced cluster that also records what producers ask and are told."""
+
+    def __init__(self, *given: Any) -> None:  # noqa: ANN401 - see `Traced`
+        super().__init__(*given)
+        self.told: dict[int, list[tuple[str, ClientFact]]] = {}
+        """The producers' facts, each with its frontend, by the number of events before them."""
+
+    def report(self, fact: facts.Fact) -> None:
+        super().report(fact)
+        if isinstance(fact, ClientFact):
+            self.told.setdefault(len(self.events), []).append((self.name, fact))
+
+
+def _client_message(front: str, fact: ClientFact) -> Message:
+    """Return a producer's request to a frontend, or the frontend's answer."""
+    if isinstance(fact, facts.Requested):
+        return Message("says", CLIENT, front, f"produce {_words(fact.records)}")
+    said = f"fails: {fact.error}" if isinstance(fact, facts.Refused) else "acknowledged"
+    return Message("answers", front, CLIENT, f"{_words(fact.records)} {said}")
+
+
+def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
+    """Yield the holes that the cluster's detectors find in an event of a small model.
+
+    `before` and `after` are the control plane around the step. The detectors that look at the
+    brokers' copies are not asked, since each small model keeps its copies in another form.
+    """
+    caller = event.frontend if isinstance(event, Event) else ""
+    seen: list[object] = [
+        happenings.Applied(command, reply, caller, before, after)
+        for command, reply in commands_in(event)
+        if not isinstance(command, commands.SealSegment | commands.CreateTopic)
+    ]
+    front = event.after if isinstance(event, Event) else None
+    if isinstance(event, Event):
+        for _, (held, command), (came, reply) in effects_of(event, "command"):
+            seen.append(happenings.Replied(command, reply, held, came, not is_unanswered(reply)))
+        if event.call == "refresh":
+            read, old = event.args["read"], event.before
+            replayed = (*read.since, *(old.journal or ()))
+            views = (old.view, read.view, replayed, event.after.view)
+            seen.append(happenings.Installed(*views, read.since, read.unread))
+        if event.call == "forget_sealed":
+            seen.append(happenings.TurnedAway(event.args["segment"]))
+        if event.call == "read_consume" and isinstance(event.reply, Page):
+            seen.append(happenings.Paged(event.args["range"]))
+    setup = Setup((caller,), front and front.options, after.ring)  # type: ignore[arg-type]
+    cluster = Cluster(setup, REFERENCE, (front, after, Map(), Surroundings(), Callers()))
+    cluster.name = caller
+    for each in seen:
+        yield from triggered_holes(cluster, each)
+
+
+class _MessageLog:
+    """Collects the messages of one step, event by event, and the holes that the step triggers."""
+
+    def __init__(self, earlier: Sequence[ShownStep], states: Sequence[Parts]) -> None:
+        self._earlier, self._states = earlier, states
+        self.messages: list[Message] = []
+        self.holes: set[str] = set()
+        self._page: tuple[Event, Message] | None = None
+        """The latest read that gave a page, joined with the pages before it, and its answer."""
+
+    def add(self, event: AnyEvent, plane: View | None) -> None:
+        """Add the messages of an event, after which the control plane is `plane`, if known."""
+        if isinstance(event, OuterEvent):
+            self.messages += self._outer_messages(event)
+            return
+        if event.call in READS or (event.call in QUERIES and event.reply):
+            self._add_query(event)
+        else:
+            self.messages += [*self._answers_before(event), *_request_messages(event)]
+        if said := "; ".join(_frontend_changes(event, plane)):
+            note = _note(event.frontend, f"after {event.call}: {said}")
+            self.messages += [note] * (note not in self.messages)
+
+    def add_listing(self, first: int, plane: View) -> None:
+        """Note what the control plane lists, if a message from `first` on deletes or creates."""
+        if any(each.text.startswith(("delete_", "create_")) for each in self.messages[first:]):
+            listed = _listing(plane) | ({} if merged(plane).segments else {"segments": "none"})
+            self.messages.append(_note(PLANE, f"now lists {_entries(listed)}"))
+
+    def _add_query(self, event: Event) -> None:
+        """Add a client's read or query. Pages that continue one another share one answer."""
+        front, args, reply = event.frontend, event.args, event.reply
+        last, answer = self._page or (None, None)
+        is_next = last and self.messages[-1] is answer and isinstance(reply, Page)
+        if last and is_next and {**last.args, "cursor": last.reply.cursor} == args:
+            self.messages.pop()
+            records, skips = last.reply.records + reply.records, last.reply.skips + reply.skips
+            reply = Page(records, reply.cursor, skips)
+        else:
+            self.messages.append(Message("says", CLIENT, front, _query_text(event)))
+        self.messages += _request_messages(event)
+        if event.call in READS and not (event.effects or error_of(reply)):
+            counters = (
+                f"{_words(it)} at {event.before.offsets.get(it, 0)}" for it in _sources(event)
+            )
+            self.messages.append(_note(front, f"asks no broker; counters: {', '.join(counters)}"))
+        said = _words(reply)
+        if isinstance(reply, Page):
+            said += f", {counted(len(reply.skips), 'skip')}" * bool(reply.skips)
+            said += f"; go on from {_position(event, reply.cursor)}"
+        self.messages.append(Message("answers", front, CLIENT, said))
+        if isinstance(reply, Page):
+            self._page = event._replace(reply=reply), self.messages[-1]
+
+    def _answers_before(self, event: Event) -> Iterator[Message]:
+        """Yield the answer of a broker, or the snapshot, that a call hands to its frontend."""
+        front, call, args = event.frontend, event.call, event.args
+        if call in ANSWERS:
+            kind, answer = ANSWERS[call]
+            wanted = kind, args["roll"].segment_id if "roll" in args else args["segment"]
+            sent = (*(it for step in self._earlier for it in step.messages), *self.messages)
+            for request in [it for it in sent if (it.sender, it.request) == (front, wanted)][-1:]:
+                yield Message("answers", request.receiver, front, answer.format_map(args))
+        if call == "refresh" and (news := _news(event.before.view, args["read"].view)):
+            yield Message("answers", PLANE, front, f"refresh brings {news}")
+
+    def _outer_messages(self, event: OuterEvent) -> Iterator[Message]:
+        """Yield the messages of an event at a broker or at the control plane."""
+        call, args = event.call, event.args
+        if call == "authority_command":
+            yield from _command_messages(OTHER, args["command"], event.reply)
+        if not call.startswith("store_"):
+            return
+        segment, front = args["segment"], event.frontend or OTHER
+        broker = args.get("broker") or self._primary_of(segment, front)
+        if "records" in args:
+            yield from _append(front, broker, segment, args["records"], args.get("reached", ()))
+        elif call == "store_fence" and args.get("is_failover"):
+            yield Message("says", COORDINATOR, broker, f"fence {_words(segment)}")
+            yield _note(broker, f"closes its copy, which ends at {event.reply.end}")
+        elif call == "store_fence":
+            yield Message("says", front, broker, f"fence {_words(segment)}", ("fence", segment))
+        elif call in CHANGES:
+            held = f", and holds {_words(args['log'].records)}" if args.get("log") else ""
+            yield _note(broker, f"{CHANGES[call]} its copy of {_words(segment)}{held}")
+
+    def _primary_of(self, segment: SegmentId, front: str) -> str:
+        """Return a segment's primary as `front`, or else the control plane, lists it."""
+        values = (state.get(name) for name in (front, "control") for state in self._states)
+        views = (each.view if isinstance(each, Frontend) else each for each in values)
+        listed = (merged(each).segments.get(segment) for each in views if isinstance(each, View))
+        return next((it.replica_set[0] for it in listed if it and it.replica_set), "primary")
+
+
+def _note(participant: str, text: str) -> Message:
+    return Message("does", participant, participant, text)
+
+
+def _request_messages(event: Event) -> Iterator[Message]:
+    """Yield the commands, batches and reads that a call sends, each with its answer."""
+    front, deliveries = event.frontend, iter(event.args.get("deliveries", ()))
+    for kind, asked, got in event.effects:
+        if kind == "command":
+            yield from _command_messages(front, asked[1], got[1])
+        elif kind == "replicate":
+            batch, reached = asked[0], next(deliveries, ())
+            yield from _append(front, batch.primary, batch.segment_id, batch.records, reached)
+            if reached is not None:
+                yield Message("answers", batch.primary, front, _words(got))
+        elif kind == "read":
+            yield Message("says", front, asked[0], f"read {_words(asked[1])} from {asked[2]}")
+            yield Message("answers", asked[0], front, _words(got))
+
+
+def _append(
+    front: str, broker: str, segment: SegmentId, records: object, reached: Iterable[str] | None
+) -> Iterator[Message]:
+    """Yield a batch's messages to its primary and the followers `reached` (None if it is lost)."""
+    text = f"append {_words(records)} to {_words(segment)}"
+    if reached is None:
+        yield Message("loses", front, broker, f"{text} (lost)")
+        return
+    yield Message("says", front, broker, text, ("append", segment))
+    yield from (Message("says", broker, it, f"copy {_words(records)}") for it in sorted(reached))
+
+
+def _command_messages(sender: str, command: commands.Command, reply: object) -> Iterator[Message]:
+    """Yield a command to the control plane and its reply, or the one of them that is lost."""
+    text = _command_text(command)
+    if isinstance(reply, replies.Failed) and reply.reason != "unanswered":
+        yield Message("loses", sender, PLANE, f"{text} ({reply.reason})")
+        return
+    yield Message("says", sender, PLANE, text)
+    is_lost = isinstance(reply, replies.Failed)
+    said = "the answer is lost" if is_lost else _words(reply)
+    yield Message("loses" if is_lost else "answers", PLANE, sender, said)
+
+
+def _command_text(command: commands.Command) -> str:
+    """Return a command under Malachi's name for it, with the arguments that matter."""
+    match command:
+        case commands.RegisterSegment(_, segment, brokers, start):
+            said = f"{_words(segment)} from {start} on {_words(brokers)}"
+        case commands.SealSegment(segment, length):
+            said = f"{_words(segment)} with length {length}"
+        case commands.SetSegmentReplicas(segment, brokers):
+            said = f"{_words(segment)} to {_words(brokers)}"
+        case commands.CreateTopic(topic, bits):
+            said = f"{topic} with {counted(bits, 'bit')}"
+        case commands.CommitOffset(group, topic, positions):
+            said = f"of group {group} in {topic}: {_words(positions)}"
+        case _:
+            said = " ".join(_words(getattr(command, each)) for each in command.__match_args__)
+    return f"{command.tag} {said}"
+
+
+def _query_text(event: Event) -> str:
+    """Return a read or a query with its arguments, but without the size of the page."""
+    said = (
+        f"from {_position(event, value)}" if name in {"cursor", "offset"} else _words(value)
+        for name, value in event.args.items()
+        if name != "max"
+    )
+    return " ".join((event.call, *said))
+
+
+def _sources(event: Event) -> tuple[RangeId, ...]:
+    """Return the ancestors of the range that a call reads, as its view has them, and that range."""
+    block = merged(event.before.view).ranges.get(event.args["range"])
+    return (*(block.parents if block else ()), event.args["range"])
+
+
+def _position(event: Event, cursor: object) -> str:
+    """Return a read's cursor or offset, with the name of the range into which a cursor points."""
+    if isinstance(cursor, Cursor) and 0 <= cursor[0] < len(sources := _sources(event)):
+        return f"{_words(sources[cursor[0]])} at {cursor[1]}"
+    return _words(cursor)
+
+
+def _words(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind of value
+    """Return an argument or a reply in a few words."""
+    match value:
+        case SegmentId():
+            return segment_name(value)
+        case RangeId():
+            return range_name(value)
+        case Cursor(source, offset):
+            return f"source {source}, offset {offset}"
+        case Record():
+            return f'"{records_text([value])}"'
+        case tuple():
+            return " ".join(map(_words, value)) or "nothing"
+        case Map():
+            return ", ".join(f"{_words(key)} at {_words(each)}" for key, each in value.items())
+        case replies.Appended(last):
+            return f"stored, last offset {last}"
+        case replies.Created(range_ids):
+            return f"ok: {_words(range_ids)}"
+        case replies.Failed() | replies.Unexpected():
+            return f"fails: {error_of(value)}"
+        case replies.Refusal():
+            details = (_words(getattr(value, each)) for each in value.__match_args__)
+            return " ".join(("refused:", value.name, *details))
+        case replies.Ok() | replies.Eof():
+            return type(value).__name__.lower()
+        case _:
+            return _words(value.records) if hasattr(value, "records") else str(value)
+
+
+def _listing(view: View) -> dict[str, str]:
+    """Return the topics, ranges, segments and positions of a view, each described by its name."""
+    flat = merged(view)
+    listed = {
+        f"topic {name}": f"{it.keyspace_size} keys" + f", policy {it.policy}" * bool(it.policy)
+        for name, it in sorted(flat.topics.items())
+    }
+    for each, block in sorted(flat.ranges.items()):
+        origin = f", child of {_words(block.parents)}, keys [{block.key_start}, {block.key_end})"
+        listed[_words(each)] = block.state.value + origin * bool(block.parents)
+    for name, one in sorted(flat.segments.items()):
+        span = f"from {one.start_offset}" + f" to {edge_of(one)}" * (one.length is not None)
+        listed[_words(name)] = f"{one.state.value} {span} on {_words(one.replica_set)}"
+    for (group, topic), positions in sorted(flat.committed.items()):
+        listed[f"position of group {group} in {topic}"] = _words(positions)
+    return listed
+
+
+def _entries(listed: Mapping[str, str]) -> str:
+    return "; ".join(f"{name}: {said}" for name, said in listed.items())
+
+
+def _differing(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+    """Return the names that two listings describe differently."""
+    return [it for it in {**old, **new} if old.get(it) != new.get(it)]
+
+
+def _news(held: View, read: View) -> str:
+    """Return the entries in which a snapshot of the control plane differs from a view."""
+    new = _listing(read)
+    return _entries({it: new.get(it, "none") for it in _differing(_listing(held), new)})
+
+
+def _head_changes(event: Event) -> Iterator[str]:
+    """Yield how a call changed its frontend's heads, apart from a new one that it registered."""
+    accepted = (command for command, reply in commands_in(event) if reply == replies.Ok())
+    registered = {it.segment_id for it in accepted if isinstance(it, commands.RegisterSegment)}
+    for each in sorted({*event.before.heads, *event.after.heads}):
+        was, now = event.before.heads.get(each), event.after.heads.get(each)
+        head = now and f"{_words(now.id)} on {_words(now.replica_set)}"
+        if was and not now:
+            yield f"drops its head {_words(was.id)}"
+        elif was and now and (was.id, was.replica_set) != (now.id, now.replica_set):
+            yield f"its head is {head}"
+        elif now and not was and now.id not in registered:
+            yield f"takes its view's active segment {head} as its head"
+
+
+def _frontend_changes(event: Event, plane: View | None) -> Iterator[str]:
+    """Yield what a call changed in a frontend's brokers, heads and (unless it produces) counters.
+
+    If it changed the view or sent a command, also yield where the view differs from `plane`.
+    """
+    old, new = event.before, event.after
+    if old.options.brokers != new.options.brokers:
+        yield f"its brokers are {_words(new.options.brokers)}"
+    yield from _head_changes(event)
+    for each in () if event.call.startswith("produce") else sorted({*old.offsets, *new.offsets}):
+        if (start := old.offsets.get(each, 0)) != (end := new.offsets.get(each, 0)):
+            yield f"its counter of {_words(each)} goes from {start} to {end}"
+    if plane and (old.view != new.view or commands_in(event)):
+        own, true = _listing(new.view), _listing(plane)
+        for name in _differing(own, true):
+            mine, listed = own.get(name, "none"), true.get(name, "none")
+            yield f"its view has {name}: {mine} (the control plane has: {listed})"

@@ -1,0 +1,158 @@
+"""The messages of a counterexample come from its events, and the hole's step is marked."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.model.calls.rules import REFERENCE
+from malachi_model.checker.model.cluster.model import scripted_model
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.report.messages import Message, steps_of
+from malachi_model.checker.report.sequence_diagrams import diagram_of_trace, sequence_diagram
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.report import Move
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from tests.support.diagram_grammar import faults_of
+from tests.support.traces_by_hand import taken
+
+PLANE = "control plane"
+
+
+def diagram_of_finding(name):
+    model = finding_named(name).build()
+    return diagram_of_trace(model, search(model).trace, hole_of(name))
+
+
+def arrows(step):
+    return [(it.sender, it.receiver, it.text) for it in step.messages if it.kind != "does"]
+
+
+def test_the_worst_bug_shows_the_refusal_the_wrong_view_and_the_second_primary():
+    scene = diagram_of_finding("F60")
+
+    assert scene.participants == ("client", "f1", "f2", PLANE, "b1", "b2")
+    assert arrows(scene.steps[2]) == [
+        ("client", "f2", 'produce "b0"'),
+        ("f2", PLANE, "register_segment r0.s0 from 0 on b2"),
+        (PLANE, "f2", "refused: segment_exists"),
+        ("f2", "b2", 'append "b0" to r0.s0'),
+        ("b2", "f2", "stored, last offset 0"),
+        ("f2", "client", '"b0" acknowledged'),
+    ]
+    assert "on b2 (the control plane has: active from 0 on b1)" in scene.steps[2].messages[3].text
+    assert faults_of(sequence_diagram(scene, ["the end"])) == []
+
+
+def test_pages_that_continue_one_another_share_a_request_and_an_answer():
+    read = arrows(diagram_of_finding("F60").steps[-1])
+
+    assert [each for each in read if "client" in each] == [
+        ("client", "f1", "read_consume r0 from start"),
+        ("f1", "client", '"a0" "c0"; go on from r0 at 2'),
+    ]
+    assert [text for sender, _, text in read if sender == "b1"] == ['"a0"', '"c0"']
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "number", "cause"),
+    [
+        ("F60", 3, "refused: segment_exists"),
+        ("F6", 3, "refused: "),
+        ("F15", 3, "segments: none"),
+        ("F50", 6, "refused: sealed at 0"),
+        ("F42", 5, "asks no broker; counters: r0 at 0"),
+        ("F29", 2, "now lists position of group g in t"),
+    ],
+)
+def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause):
+    steps = diagram_of_finding(name).steps
+
+    assert [(at, it.holes) for at, it in enumerate(steps, 1) if it.holes] == [
+        (number, (hole_of(name),))
+    ]
+    assert any(cause in each.text for each in steps[number - 1].messages)
+
+
+def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
+    """The split follows the seal in the same step, and the view is right after each."""
+    split = diagram_of_finding("F42").steps[1]
+
+    assert "split_range r0" in [each.text for each in split.messages]
+    assert not any("its view has" in each.text for each in split.messages)
+
+
+def test_a_broker_that_was_not_asked_gives_no_answer():
+    """This defect seals a segment without a fence. It is no hole, so nothing is marked."""
+    model = next(each for each in DEFECTS if each.name == "D02").build()
+
+    scene = diagram_of_trace(model, search(model).trace)
+
+    assert scene.participants == ("f1", PLANE)
+    assert not any(step.holes for step in scene.steps)
+
+
+def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
+    names = ("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
+
+    _, reaches, answered = steps_of(*taken("faults", [(each, None) for each in names]))
+
+    assert arrows(reaches) == [("f1", "b3", 'append "f1.1.1" to r0.s0')]
+    assert arrows(answered) == [("b3", "f1", "stored, last offset 0")]
+
+
+def test_a_lost_answer_is_shown_as_lost():
+    (step,) = steps_of(*taken("faults", [("f1.1 opens unheard", None)]))
+
+    assert step.messages[1] == Message("loses", PLANE, "f1", "the answer is lost")
+    assert [*step.lines()] == [
+        "f1 to control plane: register_segment r0.s0 from 0 on b3 b1 b2 => the answer is lost"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fault", "receiver"), [("register_segment is lost", PLANE), ("the batch is lost", "b1")]
+)
+def test_a_lost_request_gets_no_answer(fault, receiver):
+    script = Script(first=(f"f1 produces a0 and waits, but {fault}",))
+    model = scripted_model("lost", script, 0, REFERENCE)
+    _, trace = taken("faults", [])
+    step = model.steps[0]
+    ((label, values),) = step.rule(*(model.initial[each] for each in step.reads))
+    move = Move(step.name, label, dict(zip(step.writes, values, strict=True)))
+
+    (shown,) = steps_of(model, replace(trace, initial=model.initial, moves=(move,)))
+
+    assert [it.receiver for it in shown.messages if it.kind == "loses"] == [receiver]
+    assert receiver not in [each.sender for each in shown.messages]
+
+
+@pytest.mark.slow
+def test_the_audit_is_folded_to_what_writes_and_what_fails():
+    first = ("f1 produces p0", "f1 rolls", "f1 expires what is more than 0 records", "f1 restarts")
+    script = Script(frontends=1, first=first, acts=1, anytime=("wait",))
+    model = scripted_model("expired", script, 0, REFERENCE)
+    trace = search(model).trace
+
+    *earlier, audit = steps_of(model, trace)
+
+    assert trace.moves[-1].label.count(" / ") > 1
+    assert audit.label == f"the audit fails: {trace.moves[-1].label.split(' / ')[-1]}"
+    assert [text for sender, _, text in arrows(audit) if sender == "client"] == [
+        'produce "x0"',
+        "read_consume r0 from r0 at 0",
+    ]
+    assert [it.name for step in earlier for it in step.holes] == ["expired-range"]
+
+
+def test_the_explorer_shows_the_messages_the_mark_and_the_diagram_so_far():
+    screen = screen_for(ScreenRequest("F60", at=3, draw=True))
+
+    assert screen.messages == [*diagram_of_finding("F60").steps[2].lines()]
+    assert screen.flags == {3: "⚠ opens the hole refused-command"}
+    assert "segment_exists" in screen.diagram
+    assert "things settle" not in screen.diagram
+    assert not screen_for(ScreenRequest("F60", at=3)).diagram
