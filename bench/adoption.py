@@ -1,9 +1,10 @@
-"""Can each repair be adopted alone, with what it needs?
+"""Can each repair be adopted alone, and can Malachi stop after any step of the plan?
 
-Runs `malachi-model check --repairs NAME` for each repair, or for those that are named, and ends
-with 1 unless each ends with 0.
+Runs `malachi-model check --repairs` for each repair with what it needs, and for each beginning of
+the plan (`findings --plan`) with the repairs that Malachi has. Ends with 1 unless each ends with 0.
+A NAME selects one repair, and a NUMBER the first so many steps of the plan.
 
-    python -m bench.adoption [NAME...]
+    python -m bench.adoption [NAME|NUMBER...]
 """
 
 import subprocess
@@ -11,16 +12,18 @@ import sys
 import time
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 
 
 def main() -> int:
-    """Check each repair, and print its exit code with the last line of its report."""
+    """Check each set of repairs, and print its exit code with the last line of its report."""
     codes = []
-    for name in sys.argv[1:] or REPAIRS:
-        command = [sys.executable, "-m", "malachi_model.checker", "check", "--repairs", name]
+    for name in sys.argv[1:] or [*REPAIRS, *(str(each.number) for each in PLAN.values())]:
+        repairs = ",".join(repairs_after(int(name))) if name.isdecimal() else name
+        command = [sys.executable, "-m", "malachi_model.checker", "check", "--repairs", repairs]
         begun = time.monotonic()
         done = subprocess.run(command, capture_output=True, text=True, check=False)
-        said = done.stdout if done.returncode else done.stdout.splitlines()[-1]
+        said = done.stdout + done.stderr if done.returncode else done.stdout.splitlines()[-1]
         print(f"{name}: {done.returncode} in {time.monotonic() - begun:.0f} s; {said}", flush=True)
         codes.append(done.returncode)
     return int(any(codes))

@@ -1,15 +1,30 @@
-"""A short text overview of the findings, grouped by the hole in the protocol that they show."""
+"""The text of `findings`: the table of Malachi's bugs, the plan of repairs, and each hole."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from textwrap import fill
 
-from malachi_model.checker.model.calls.repairs import with_dependencies
-from malachi_model.checker.model.findings import today
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, Assumption
-from malachi_model.checker.model.findings.holes import ASSUMED, CAVEAT, FOREMOST, Hole
-from malachi_model.checker.model.findings.today import COMMITS, EVIDENCE, HOLES, STATUSES, VERSION
+from malachi_model.checker.model.findings.bugs import BUGS, FIXED, HOLES, Bug, source_of
+from malachi_model.checker.model.findings.holes import ASSUMED, Hole
+from malachi_model.checker.model.findings.plan import AFTERWARDS, PLAN, PlannedRepair
+from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, VERSION, status_of
 
 WIDTH = 100
+COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
+LEGEND = (
+    "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
+    " which also chose the order. modelled: in the model alone. None was seen on a running cluster."
+)
+SUBJECTS: Mapping[str, Bug | Hole] = {
+    **BUGS,
+    **{it.name: it for it in HOLES if it.name not in BUGS},
+}
+"""Malachi's bugs and then the other holes, by name."""
+NEW_COMMANDS = (
+    "A repair that changes `Metadata` changes a Raft state machine, so it needs a new machine"
+    " version."
+)
 
 
 def assumed_findings() -> dict[str, Assumption]:
@@ -19,37 +34,83 @@ def assumed_findings() -> dict[str, Assumption]:
 
 
 def summary() -> str:
-    """Return a paragraph that counts the holes, and those that can happen in today's Malachi."""
-    real = [today.status_of(each).evidence for each in HOLES if today.status_of(each).is_reachable]
+    """Return a sentence that counts Malachi's bugs."""
+    holes = sum(each.hole is not None for each in BUGS.values())
+    hiding = sum(each.hides for each in BUGS.values())
     return (
-        f"Without repairs, the protocol has {len(HOLES)} known holes. {len(real)} are reachable"
-        f" with the callers of Malachi {VERSION} ({COMMITS}), and come first. {real.count('run')}"
-        " of those were run on Malachi's own modules, under imitated servers and stores. The first"
-        f" {FOREMOST} matter most. {CAVEAT}"
+        f"Malachi {VERSION} has {len(BUGS)} known bugs: {holes} holes of its protocol, and"
+        f" {len(BUGS) - holes} in its code. {hiding} can lose or hide records."
     )
 
 
-def today_sentence(hole: Hole) -> str:
-    """Return a sentence on whether a hole can happen in today's Malachi, and how that is known."""
-    status = today.status_of(hole)
-    verdict = "Reachable" if status.is_reachable else "Not reachable"
-    said = f"{verdict} in {VERSION} ({EVIDENCE[status.evidence]})."
-    return f"{said} {status.finding}: {status.note}." if status.note else said
+def bug_row(bug: Bug) -> tuple[str, ...]:
+    """Return a bug's cells in the table. Of several repairs, it names the first and a count."""
+    first, *others = bug.repairs or ["a local fix"]
+    repair = f"{first} +{len(others)}" if others else first
+    return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
 
-def facts_of_hole(hole: Hole) -> dict[str, str]:
-    """Return the paragraphs that describe a hole, by heading.
+def table_lines() -> Iterator[str]:
+    """Yield the table of Malachi's bugs, the worst first, with the commands that say more."""
+    rows = [COLUMNS, *map(bug_row, BUGS.values())]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    yield summary()
+    yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    yield fill(LEGEND, WIDTH)
+    worst = next(iter(BUGS))
+    yield f"One bug, with its place: findings {worst}. As a report: findings {worst} --issue"
+    yield "What to fix first: findings --plan. Tests: findings --exunit DIR. The rest: --all"
 
-    The likelihood is left out for a hole that cannot happen in today's Malachi.
-    """
-    facts = {"In Malachi": today_sentence(hole), **hole.facts}
-    if not today.status_of(hole).is_reachable:
-        del facts["How likely"]
-    return facts
+
+def place_in_words(place: str) -> str:
+    """Return a function of Malachi with its file, and the commit at which that was read."""
+    file, commit = source_of(place)
+    return f"`{place}` ({file} at {commit[:8]})"
 
 
-def finding_lines(hole: Hole) -> dict[str, str]:
-    """Return a line for each finding of a hole, by name; first those possible in Malachi today."""
+def planned_repairs(bug: Bug) -> list[PlannedRepair]:
+    """Return the steps of the plan that a bug needs, in their order."""
+    needed = with_dependencies(bug.repairs)
+    return [each for each in PLAN.values() if each.name in needed]
+
+
+def _facts_of_bug(bug: Bug) -> dict[str, str]:
+    """Return the paragraphs that describe one of Malachi's bugs, by heading."""
+    hole = bug.hole
+    places = [f"{place_in_words(place)}: {fault}" for place, fault in bug.places.items()]
+    needed = [f"step {it.number}, {it.name}" for it in planned_repairs(bug)]
+    changes = " ".join(PLAN[each].change for each in bug.repairs)
+    facts = {
+        "What happens": hole.way if hole else "",
+        "A user sees": bug.seen_as,
+        "It takes": bug.needs,
+        "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
+        **{f"Place {number}": text for number, text in enumerate(places, 1)},
+        "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
+        "Scenarios": ", ".join(bug.scenarios),
+        "The repair": bug.fix or f"{changes} In the plan: {'; '.join(needed)}.",
+        "A smaller fix": bug.instead,
+    }
+    return {heading: text for heading, text in facts.items() if text}
+
+
+def facts_of(subject: Bug | Hole) -> dict[str, str]:
+    """Return the paragraphs that describe a bug, or a hole that Malachi lacks, by heading."""
+    if isinstance(subject, Bug):
+        return _facts_of_bug(subject)
+    return {
+        "In Malachi": f"It is {status_of(subject).in_words}.",
+        "What happens": subject.way,
+        "A user sees": subject.seen_as,
+        "The repair": subject.closed_by,
+    }
+
+
+def finding_lines(subject: Bug | Hole) -> dict[str, str]:
+    """Return a line for each finding of a bug or hole, by name; first those possible today."""
+    hole = subject.hole if isinstance(subject, Bug) else subject
+    if hole is None:
+        return {}
     lines = {}
     for status in sorted(map(STATUSES.__getitem__, hole.variants), key=lambda it: it.rank):
         mark = f"[{status.verdict}, {status.evidence}] {hole.variants[status.finding]}"
@@ -57,51 +118,67 @@ def finding_lines(hole: Hole) -> dict[str, str]:
     return lines
 
 
-def overview(*, is_whole: bool) -> Iterator[str]:
-    """Yield the overview of holes: first the main holes, then the others, then the assumptions.
+def description(subject: Bug | Hole) -> Iterator[str]:
+    """Yield the full text on a bug or a hole, with a line for each of its findings."""
+    yield f"{subject.name}: {subject.title}"
+    yield from fact_lines(facts_of(subject))
+    for place, (name, text) in enumerate(finding_lines(subject).items()):
+        yield hanging_paragraph(f"{'' if place else 'Findings':<16}{name:<5}", text)
 
-    The other holes are described in full only if `is_whole` is set.
-    """
-    yield fill(summary(), WIDTH)
-    first_closed = next((each for each in HOLES if not today.status_of(each).is_reachable), None)
-    for number, cause in enumerate(HOLES, 1):
-        if cause is first_closed:
-            yield from ("", f"These are not reachable in Malachi {VERSION}, and need no fix there:")
-        elif number == FOREMOST + 1 and not is_whole:
-            heading = "The other real holes (`malachi-model findings --all` has them in full):"
-            yield from ("", heading)
-        yield from ("", f"{number}. {cause.title} ({cause.name})")
-        yield from (
-            full_description(cause) if number <= FOREMOST or is_whole else short_description(cause)
-        )
+
+def all_descriptions() -> Iterator[str]:
+    """Yield the full text on each bug, then on what is fixed, has no caller or is no hole."""
+    for bug in BUGS.values():
+        yield from ("", *description(bug))
+    yield from ("", f"These holes are fixed in Malachi {VERSION}, or have no caller there:")
+    for hole in (each for each in HOLES if each.name not in BUGS):
+        yield from ("", *description(hole))
+    yield from ("", "These deviations of an older broker are fixed:")
+    yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
     yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed_findings().items():
         yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}")
     yield ""
-    yield "Failing tests for a checkout of Malachi: findings --exunit test/holes"
-    yield "The repairs hold together: check --repaired. What each costs: spec repairs"
     yield "The shortest run of one: findings F6. Where they were looked for: findings --places"
 
 
-def full_description(cause: Hole) -> Iterator[str]:
-    """Yield the paragraphs that describe a hole in full, and one for each of its findings."""
-    yield from (
-        hanging_paragraph(f"{heading:<16}", text) for heading, text in facts_of_hole(cause).items()
+def plan_lines() -> Iterator[str]:
+    """Yield the plan of repairs, and then the fixes that need no repair of the protocol."""
+    yield fill(
+        f"The repairs for Malachi {VERSION}, in the order in which to adopt them. Each needs only"
+        " earlier ones. They were checked on the model, and have never run in Malachi."
+        f" {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
+        WIDTH,
     )
-    for place, (name, text) in enumerate(finding_lines(cause).items()):
-        yield hanging_paragraph(f"{'' if place else 'Variants':<16}{name:<5}", text)
+    for step in PLAN.values():
+        yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
+        yield from fact_lines(facts_of_step(step))
+    yield from ("", "These fixes need nothing else, and can come at any time:")
+    for bug in (each for each in BUGS.values() if each.fix):
+        places = ", ".join(map(place_in_words, bug.places))
+        facts = {"Where": places, "Change": bug.fix, "Turns green": ", ".join(bug.scenarios)}
+        yield from ("", bug.name, *fact_lines(facts))
+    yield from ("", AFTERWARDS)
 
 
-def short_description(cause: Hole) -> Iterator[str]:
-    """Yield a short text on a hole: its symptom, whether it can happen today, and its repair."""
-    statuses = [STATUSES[each] for each in finding_lines(cause)]
-    names = ", ".join(it.finding + ("" if it.is_reachable else f" {it.verdict}") for it in statuses)
-    likelihood = f"{cause.likelihood}; " if today.status_of(cause).is_reachable else ""
-    yield hanging_paragraph("", f"{cause.seen_as} ({likelihood}{names})")
-    yield hanging_paragraph("", today_sentence(cause))
-    needed_today = [name for each in statuses if each.is_reachable for name in each.repairs]
-    repairs = with_dependencies(needed_today or cause.repairs)
-    yield hanging_paragraph("", f"Repair: {', '.join(repairs)}")
+def facts_of_step(step: PlannedRepair) -> dict[str, str]:
+    """Return the paragraphs that describe a step of the plan, by heading."""
+    later = [it.name for it in BUGS.values() if step in planned_repairs(it)]
+    has_switch = any(STATUSES[each].switch == step.name for each in step.tests)
+    tests = " ".join(f"--only finding:{each}" for each in step.tests)
+    return {
+        "Where": ", ".join(map(place_in_words, step.places)),
+        "Change": step.change,
+        "Cost": step.cost,
+        "Closes": ", ".join(step.closes) or f"nothing yet; it is needed for {', '.join(later)}",
+        "Turns green": (f"mix test {tests}" if tests else "no test")
+        + (", once its switch in holes_helper.exs is on" if has_switch else ""),
+    }
+
+
+def fact_lines(facts: Mapping[str, str]) -> Iterator[str]:
+    """Yield a wrapped paragraph for each fact, with its heading on the left."""
+    return (hanging_paragraph(f"{heading:<16}", text) for heading, text in facts.items())
 
 
 def hanging_paragraph(heading: str, text: str) -> str:

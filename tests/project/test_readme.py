@@ -11,8 +11,9 @@ import pytest
 from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.today import HOLES, VERSION, status_of
+from malachi_model.checker.model.findings.today import VERSION, status_of
 from malachi_model.checker.model.scopes import counts
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -40,7 +41,7 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
 
 
 def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
-    real = [each for each in HOLES if status_of(each).is_reachable]
+    real = [each for each in HOLES if status_of(each).is_in_code]
 
     assert f"has {len(HOLES)} holes" in README
     assert f"(version {VERSION}) has {len(real)} of these holes" in README
@@ -53,7 +54,7 @@ def test_the_readme_counts_the_holes_that_lose_records() -> None:
     breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
     breaches |= {(each.law, each.name) for each in FINDINGS}
     losing = {each.name for each in holes_causing({it for it in breaches if it[0] in LOSSES})}
-    real = [each for each in HOLES if each.name in losing and status_of(each).is_reachable]
+    real = [each for each in HOLES if each.name in losing and status_of(each).is_in_code]
 
     assert re.findall(r"(\d+) lose or hide", README) == [str(len(losing)), str(len(real))]
 

@@ -25,7 +25,7 @@ from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.scripts import kinds_of_acts, parse_task
 from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
-from malachi_model.checker.model.findings.today import HOLES
+from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.links import parse_link

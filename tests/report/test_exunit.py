@@ -11,7 +11,8 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.findings.today import HOLES, STATUSES, status_of
+from malachi_model.checker.model.findings.bugs import HOLES
+from malachi_model.checker.model.findings.today import STATUSES, status_of
 from malachi_model.checker.report.exunit.elixir_files import HELPER
 from malachi_model.checker.report.exunit.elixir_steps import NoHelperError, body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import shortest_run
@@ -122,7 +123,7 @@ def test_each_hole_that_was_run_on_malachi_has_a_file(checkout):
     run_there = [it for it in HOLES if status_of(it).rank == STATUSES["F60"].rank]
 
     assert names >= {HELPER, *(f"{each.name.replace('-', '_')}_test.exs" for each in run_there)}
-    assert all(each.is_reachable for each in TESTED)
+    assert all(each.is_in_code for each in TESTED)
 
 
 def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(checkout, golden):

@@ -1,6 +1,6 @@
 """`malachi-model findings` and `assumptions`: where the protocol breaks, and what it relies on."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from shlex import quote
@@ -10,6 +10,7 @@ import click
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
 from malachi_model.checker.model.defects.defects import CORRECTED
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, assumption_named
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES, Bug
 from malachi_model.checker.model.findings.findings import (
     FINDINGS,
     Finding,
@@ -18,26 +19,50 @@ from malachi_model.checker.model.findings.findings import (
     remedy_scopes,
     try_remedy,
 )
-from malachi_model.checker.model.findings.holes import ASSUMED
+from malachi_model.checker.model.findings.holes import ASSUMED, Hole, hole_of
+from malachi_model.checker.model.findings.plan import PLAN
 from malachi_model.checker.model.findings.suspicions import PLACES, CleanScope, SuspectedArea
-from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, Status, status_of
+from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status, status_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
+from malachi_model.checker.report.bug_reports import bug_report, run_lines
 from malachi_model.checker.report.checklist import checklist
-from malachi_model.checker.report.expectations import write_text
+from malachi_model.checker.report.expectations import RecordResults, write_text
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, shortest_run
-from malachi_model.checker.report.hole_overview import overview
+from malachi_model.checker.report.hole_overview import (
+    SUBJECTS,
+    all_descriptions,
+    description,
+    plan_lines,
+    planned_repairs,
+    table_lines,
+)
 from malachi_model.checker.support import output
-from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted
 
 
 @click.command()
-@click.argument("names", nargs=-1, metavar="[FINDING...]")
-@click.option("--all", "is_whole", is_flag=True, help="Describe every hole in full.")
+@click.argument("names", nargs=-1, metavar="[NAME...]")
+@click.option(
+    "--all",
+    "is_whole",
+    is_flag=True,
+    help="Also describe each bug with its findings, and the holes that are fixed or have no caller."
+    " With a hole, show the run of each of its findings.",
+)
+@click.option(
+    "--plan", "is_plan", is_flag=True, help="List the repairs in the order in which to adopt them."
+)
+@click.option(
+    "--issue",
+    "is_issue",
+    is_flag=True,
+    help="Print a report on one bug in Markdown, for Malachi's issue tracker. It sends nothing.",
+)
 @click.option(
     "--remedies",
     "are_closed",
@@ -64,34 +89,34 @@ from malachi_model.checker.support.wording import counted
 def findings(
     names: tuple[str, ...],
     is_whole: bool,
+    is_plan: bool,
+    is_issue: bool,
     are_closed: bool,
     is_account: bool,
     tests: Path | None,
     folder: Path | None,
     form: Format,
 ) -> int:
-    """List the holes of the documented protocol, first those that are real in Malachi.
+    """List the bugs that Malachi has today, the worst first.
 
-    A hole is a flaw of the protocol, and a finding is one run that shows it. FINDING is a finding
-    (F6) or a hole (expired-range, for all its findings). You then see the shortest run, and the
-    clauses that allow each step.
+    NAME is a bug or another hole of the protocol (expired-range): you then see its place and its
+    repair. Or it is a finding (F6), which is one run that shows a hole: you then see that run, and
+    the clauses that allow each step.
 
-    Every finding that is shown is searched again, and the command fails if a result differs from
-    the recorded one. That takes about 10 seconds on two cores.
+    The findings are searched again, and the command fails if a result differs from the recorded
+    one. That takes about 10 seconds on two cores.
     """
-    if tests is not None and (is_account or are_closed or is_whole or folder or form == "json"):
-        raise CommandError("--exunit writes tests, and takes FINDING alone: leave out the others")
+    modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
+    require_alone(modes, has_others=any((is_account, are_closed, is_whole, folder, form == "json")))
+    if is_plan or is_issue:
+        return show_plan(names) if is_plan else show_bug_report(names)
     if is_account:
         if names or folder is not None or are_closed:
-            said = "--places tells all places, and takes no FINDING, --remedies or --out"
+            said = "--places tells all places, and takes no NAME, --remedies or --out"
             raise CommandError(said)
         return show_searched_areas(form)
-    for name in sorted(CORRECTED.keys() & map(str.upper, names)):
-        said = f"{name} was a bug in the reference, and is corrected"
-        raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
-    variants = {hole.name: tuple(hole.variants) for hole in HOLES}
-    names = tuple(each for name in names for each in variants.get(name.lower(), (name,)))
-    chosen = expectations.select_named("finding", names, FINDINGS, finding_named)
+    subjects = [SUBJECTS[each] for each in dict.fromkeys(map(str.lower, names)) if each in SUBJECTS]
+    chosen = select_findings(names)
     if are_closed:
         if folder is not None:
             raise CommandError("--remedies keeps no counterexamples: leave out --out")
@@ -100,19 +125,94 @@ def findings(
     if tests is not None:
         return write_exunit_tests(statuses, tests)
     searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
-    is_listed = searched.unsearched or search_with_todays_callers(statuses) is not None
-    code = worst([searched.exit, Exit.OK if is_listed else Exit.BROKEN])
+    runs = {} if searched.unsearched else search_with_todays_callers(statuses)
+    code = worst([searched.exit, Exit.BROKEN if runs is None else Exit.OK])
     expectations.save_counterexamples(searched.caught, folder)
     if form == "json":
-        content = {"gone": searched.missed, "unsearched": searched.unsearched}
-        write_json("findings", {"findings": searched.rows(), **content, **holes_json(chosen)})
+        content: dict[str, object] = {"gone": searched.missed, "unsearched": searched.unsearched}
+        content |= holes_json(chosen) | bugs_json(chosen, subjects if names else [*BUGS.values()])
+        write_json("findings", {"findings": searched.rows(), **content})
         return code
-    for line in () if names else overview(is_whole=is_whole):
-        say(line)
-    write_text([each for each in searched.caught if names or each.problem], is_told=bool(names))
-    gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
-    say(f"{counted(len(searched.caught), 'finding')} reproduced{gone}")
+    if not names:
+        say("\n".join((*table_lines(), *(all_descriptions() if is_whole else ()))))
+    for subject in subjects:
+        show_subject(subject, runs or {})
+    show_findings(names, searched, is_whole=is_whole)
     return code
+
+
+def require_alone(modes: Mapping[str, bool], *, has_others: bool) -> None:
+    """Raise CommandError if one of the options in `modes` is given with any other option."""
+    given = [option for option, is_given in modes.items() if is_given]
+    if given and (has_others or given[1:]):
+        raise CommandError(f"{given[0]} goes with no other option: leave out the others")
+
+
+def show_subject(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> None:
+    """Describe a bug or a hole. For a bug, add the run of its main finding if `runs` has it."""
+    say("\n".join(description(subject)))
+    if isinstance(subject, Bug):
+        if subject.hole and (status := status_of(subject.hole)).finding in runs:
+            say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
+        say(f"As a report, with its test: malachi-model findings {subject.name} --issue")
+
+
+def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
+    """Print the run of each named finding, or with `is_whole` of each that the names select.
+
+    A finding whose result differs from the recorded one always gets a line.
+    """
+    named = {it.name for each in names if (it := finding_named(each))}
+    shown = [
+        each
+        for each in searched.caught
+        if each.problem or each.record.name in named or (is_whole and names)
+    ]
+    write_text(shown, is_told=bool(names))
+    gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
+    if searched.caught or searched.unsearched:
+        say(f"{counted(len(searched.caught), 'finding')} reproduced{gone}")
+
+
+def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
+    """Return the findings that are named, and those of the named holes; all if there is no name."""
+    for name in sorted(CORRECTED.keys() & map(str.upper, names)):
+        said = f"{name} was a bug in the reference, and is corrected"
+        raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
+    variants = dict.fromkeys(BUGS, ()) | {hole.name: tuple(hole.variants) for hole in HOLES}
+    wanted = [each for name in names for each in variants.get(name.lower(), (name,))]
+    for name in (each for each in wanted if finding_named(each) is None):
+        known = [*SUBJECTS, *(word for each in FINDINGS for word in (each.name, each.title))]
+        spelled = name.upper() if name[1:].isdecimal() else name
+        raise unknown_name("finding", spelled, known, "malachi-model findings --all")
+    found = (finding_named(each) for each in wanted)
+    return tuple({each.name: each for each in found if each}.values()) if names else tuple(FINDINGS)
+
+
+def show_plan(names: Sequence[str]) -> Exit:
+    """Print the repairs in the order in which to adopt them."""
+    if names:
+        raise CommandError("--plan lists all repairs, and takes no NAME")
+    say("\n".join(plan_lines()))
+    return Exit.OK
+
+
+def show_bug_report(names: Sequence[str]) -> Exit:
+    """Print the report on the one bug that is named; BROKEN if its run does no harm any more."""
+    if len(names) != 1:
+        raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
+    if (bug := BUGS.get(names[0].lower())) is None:
+        first = select_findings(names)[0].name
+        hole = hole_of(first)
+        if hole is not None and hole.name in BUGS:
+            raise CommandError(f"{first} is a finding: name its bug, {hole.name}")
+        why = status_of(hole).in_words if hole else "the result of a broken assumption"
+        raise CommandError(f"{names[0]} needs no report: it is {why}", Exit.NOTHING)
+    runs = search_with_todays_callers([status_of(bug.hole)] if bug.hole else [])
+    if runs is None:
+        return Exit.BROKEN
+    say(bug_report(bug, next(iter(runs.values()), None)))
+    return Exit.OK
 
 
 def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulRun] | None:
@@ -123,11 +223,9 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
     """
     searched = (each for each in statuses if each.scope)
     runs = {it.finding: shortest_run(it.scope, is_for_test=bool(it.promise)) for it in searched}
-    wrong = [
-        STATUSES[name] for name, run in runs.items() if STATUSES[name].is_reachable != bool(run)
-    ]
+    wrong = [STATUSES[name] for name, run in runs.items() if STATUSES[name].is_in_code != bool(run)]
     for each in wrong:
-        found = "no invariant breaks" if each.is_reachable else "an invariant breaks"
+        found = "no invariant breaks" if each.is_in_code else "an invariant breaks"
         output.complain(
             f"{each.finding} is listed as {each.verdict} in today.toml, but {found} in {each.scope}"
         )
@@ -179,6 +277,17 @@ def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
             },
         },
         "assumed": {name: each for name, each in ASSUMED.items() if name in names},
+    }
+
+
+def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[str, object]:
+    """Return the JSON fields for the bugs that are named or have a chosen finding, and the plan."""
+    names = {it.name for each in chosen if (it := hole_of(each.name))} | {it.name for it in named}
+    bugs = [each for each in BUGS.values() if each.name in names]
+    needed = {step.name for each in bugs for step in planned_repairs(each)}
+    return {
+        "bugs": [asdict(each) for each in bugs],
+        "plan": [asdict(each) for each in PLAN.values() if each.name in needed],
     }
 
 

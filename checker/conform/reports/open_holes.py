@@ -7,8 +7,9 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.conform.probes import ProbeResults, RepairProbe, Seen, probes
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
+from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.holes import Hole
-from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, status_of
+from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
 
 Status = Literal["open", "closed", "not visible"]
 OUTSIDE: Mapping[str, str] = {

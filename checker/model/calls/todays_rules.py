@@ -19,7 +19,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Offset, Segment
 
 ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
-"""The names of the repairs that today's Malachi already implements completely."""
+"""The repairs that the model of today's Malachi has. Malachi has `listed-replicas` only in part."""
 OF_TODAY = frozenset({*ADOPTED, "read-horizon"})
 """Those, and the repair of which Malachi has its own version."""
 SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_heal_reply")

@@ -9,12 +9,6 @@ from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import sentence_of
 
 Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
-FOREMOST = 5
-"""The number of most important holes, which are shown to a maintainer first."""
-CAVEAT = (
-    "Each variant is a run that the checker finds. The order, the likeliest way and how likely it"
-    " is are a language model's judgement, not measurements."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,16 +29,6 @@ class Hole:
     repairs: tuple[str, ...] = ()
     breaks: tuple[str, ...] = ()
     """The invariants of harm (the promises to users) that the hole is known to break."""
-
-    @property
-    def facts(self) -> Mapping[str, str]:
-        """The paragraphs that describe the hole, by heading."""
-        return {
-            "What happens": self.way,
-            "A user sees": self.seen_as,
-            "How likely": f"{self.likelihood.capitalize()}: {self.because}.",
-            "The repair": self.closed_by,
-        }
 
 
 def repair_in_words(name: str) -> str:

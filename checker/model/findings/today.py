@@ -7,12 +7,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
-from malachi_model.checker.model.findings.holes import (
-    CAUSES,
-    Hole,
-    Likelihood,
-    holes_with_invariants,
-)
+from malachi_model.checker.model.findings.holes import CAUSES, Hole, holes_with_invariants
 from malachi_model.checker.support.inputs import shipped_toml
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -46,6 +41,7 @@ class Status:
     Its name has the setting `callers=today`, which models Malachi's real callers.
     """
     is_new: bool = False
+    lacks_caller: bool = False
     repairs: tuple[str, ...] = ()
     promise: str = ""
     switch: str = ""
@@ -54,6 +50,11 @@ class Status:
     def is_reachable(self) -> bool:
         """Whether the finding can happen in today's Malachi, with its real callers."""
         return self.verdict == "reachable"
+
+    @property
+    def is_in_code(self) -> bool:
+        """Whether Malachi's modules have the flaw, even if no client can make the call it needs."""
+        return self.is_reachable or self.lacks_caller
 
     @property
     def rank(self) -> tuple[bool, int]:
@@ -75,7 +76,6 @@ def _status_from(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
 
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "today.toml")
 VERSION: str = _LISTED["version"]
-COMMITS: str = _LISTED["commits"]
 STATUSES: Mapping[str, Status] = {
     finding: _status_from(cause, finding, _LISTED["findings"][finding])
     for cause in CAUSES
@@ -95,19 +95,10 @@ def status_of(hole: Hole) -> Status:
     return choose(variants, key=lambda each: each.rank)
 
 
-HOLES: tuple[Hole, ...] = tuple(
-    sorted(CAUSES, key=lambda it: (status_of(it).rank, get_args(Likelihood).index(it.likelihood)))
-)
-"""All holes, with those that can happen in today's Malachi first.
-
-Within each group, holes are sorted by strength of evidence and then by likelihood.
-"""
-
-
 def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return each of the named holes that can happen today, with the invariants that it breaks."""
-    reachable = {each.name for each in CAUSES if status_of(each).is_reachable}
+    """Return each named hole that Malachi's code has, with the invariants that it breaks."""
+    in_code = {each.name for each in CAUSES if status_of(each).is_in_code}
     return tuple(
         (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
-        for hole, breaks in holes_with_invariants(reachable.intersection(holes))
+        for hole, breaks in holes_with_invariants(in_code.intersection(holes))
     )

@@ -4,9 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
 from textwrap import indent, wrap
 
+from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import Hole, repair_in_words
-from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, Status
+from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status
 from malachi_model.checker.report.exunit.elixir_steps import body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
 
@@ -18,6 +19,8 @@ IMITATED = {
     "recover-with-refresh": "BrokerServer",
     "fence-primary": "the heal coordinator",
     "keep-latch": "the stores",
+    "write-back": "BrokerServer",
+    "confirm-end": "BrokerServer",
 }
 """Maps each fix that `holes_helper.exs` can switch on to the Malachi code that needs it.
 
@@ -62,7 +65,7 @@ def _test_file(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
 
 def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
-    note = f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`."
+    note = f"It is {status.in_words}. More: `malachi-model findings {status.finding}`."
     repairs = (f"Repair {repair_in_words(each)}" for each in status.repairs)
     said = [f"A user sees: {SEEN_AS[status.finding]}.", note, *repairs]
     if status.switch:
@@ -72,9 +75,14 @@ def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
             f' cannot see it. Once it is made, turn on the switch "{status.switch}" there.'
         )
     yield from _comment_lines(2, *said)
+    yield from exunit_test(status, run, hole.name)
+
+
+def exunit_test(status: Status, run: HarmfulRun, hole: str) -> Iterator[str]:
+    """Yield one finding's ExUnit test with its tag, indented as in a module."""
     yield f"  @tag finding: {elixir_term(status.finding)}"
     yield f"  test {elixir_term(status.promise)} do"
-    lines = list(body_lines(run, hole.name))
+    lines = list(body_lines(run, hole))
     for line, before in zip(lines, ["", *lines], strict=False):
         if line or before:
             yield indent(line, "    ")

@@ -15,6 +15,7 @@ FAILURES = ("no_request_fails_without_a_cause", "no_batch_goes_back_to_a_sealed_
 """The invariants for which a generated test asserts that a produce request succeeds."""
 PLAIN = {
     "restart": "restart",
+    "heal": "heal",
     "seal_orphans": "seal_fenced_heads",
     "probes_are_answered": "recover",
 }
@@ -24,7 +25,7 @@ Each of these actions is a single call, whose argument is the acting node.
 """
 FAULTY = frozenset({"produce", "refresh", "sweep_and_fence", "fail_over"})
 """The script actions whose function in `holes_helper.exs` has an option to inject a fault."""
-SILENT = frozenset({"look_up", "fence_arrives"})
+SILENT = frozenset({"look_up", "fence_arrives", "demand_service"})
 """The script actions that get no line in a generated test.
 
 An earlier action's line, or the final assertion, already covers them.
@@ -128,6 +129,8 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
                 "produce", own, elixir_term(record[:-1]), key, _reaches_option(run, task)
             )
         case "consume", "the consumer", None, None, None:
+            yield helper_call("consume", own)
+        case "consume_anew", None, None if not any(it.task.name == "consume" for it in run.moments):
             yield helper_call("consume", own)
         case ("refresh",) if task.is_whole and task.fault in {"", "v3 does not answer"}:
             yield helper_call("catch_up", own, "silent: [:new_vnode]" if task.fault else "")

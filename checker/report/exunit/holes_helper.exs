@@ -12,6 +12,8 @@ defmodule Malachi.Holes do
     * `recover-with-refresh`: a node recovers its ranges in the callback that installs a refresh.
     * `fence-primary`: the coordinator fences the primary of a head that has a fenced follower.
     * `keep-latch`: a store that deletes a copy remembers that it is closed, and where.
+    * `write-back`: a roll copies the primary's last records to the followers before it seals.
+    * `confirm-end`: so does a recovery that a replica does not answer.
 
   All runs in the test's process, which owns the brokers' ETS tables.
   """
@@ -46,11 +48,12 @@ defmodule Malachi.Holes do
     cluster
   end
 
-  # Placement hashes the segment's id, so the topic's name decides who leads.
+  # Placement hashes the segment's id, so the topic's name decides who leads, and who is next.
   defp topic_led_by(leaders, stores) do
     Enum.find(Stream.map(1..100_000, &"topic#{&1}"), fn topic ->
       Enum.all?(Enum.with_index(leaders), fn {leader, seq} ->
-        Placement.place({{topic, 0}, seq}, stores, 1) == {:ok, [leader]}
+        Placement.place({{topic, 0}, seq}, stores, length(stores)) ==
+          {:ok, [leader | stores -- [leader]]}
       end)
     end)
   end
@@ -269,16 +272,19 @@ defmodule Malachi.Holes do
           call(cluster, node, :seed_unrecovered_range, [range, seq + 1])
 
         true ->
+          silent = Enum.filter(last.replica_set, &(&1 in get(cluster, :down)))
+          if silent != [] and on?("confirm-end"), do: copy_tail(cluster, last)
+
           ends =
-            for store <- last.replica_set,
+            for store <- last.replica_set -- silent,
                 do: end_of(copy(cluster, store, last.id, last.start_offset))
 
           call(cluster, node, :seed_range_state, [range, hd(ends), seq + 1])
+          majority_end = Enum.at(Enum.sort(ends, :desc), div(length(last.replica_set), 2))
+          known? = range in Broker.durable_ranges(get(cluster, node))
 
-          if primary == node and range not in Broker.durable_ranges(get(cluster, node)) do
-            majority_end = Enum.at(Enum.sort(ends, :desc), div(length(ends), 2))
-            call(cluster, node, :seed_durable, [range, majority_end])
-          end
+          if primary == node and majority_end != nil and not known?,
+            do: call(cluster, node, :seed_durable, [range, majority_end])
       end
     end
   end
@@ -305,6 +311,7 @@ defmodule Malachi.Holes do
   def start_roll(cluster, node, options \\ []) do
     if options[:unseen] != true, do: refresh(cluster, node)
     call(cluster, node, :request_rolls, [segments(cluster, :active)])
+    if on?("write-back"), do: Enum.each(segments(cluster, :active), &copy_tail(cluster, &1))
 
     for roll <- call(cluster, node, :fences_to_send, [now(), 1000]),
         do: {roll, fence(cluster, roll.primary, roll.segment_id, roll.start_offset)}
@@ -342,6 +349,22 @@ defmodule Malachi.Holes do
         move = {:set_segment_replicas, head.id, [longest | replicas -- [longest]]}
         call(cluster, node, :apply_heal_reply, [[move]])
       end
+    end
+  end
+
+  @doc "Moves each sealed segment off the stores that are down, if a live one has all of it."
+  def heal(cluster, node) do
+    refresh(cluster, node)
+    live = get(cluster, :stores) -- get(cluster, :down)
+
+    for %{id: id} = sealed <- segments(cluster, :sealed),
+        sealed.replica_set -- live != [],
+        source <- Enum.take(Enum.filter(sealed.replica_set, &(&1 in live)), 1),
+        whole = copy(cluster, source, id, sealed.start_offset),
+        end_of(whole) >= sealed.start_offset + sealed.length do
+      {:ok, replicas} = Placement.place(id, live, get(cluster, :replicas))
+      for store <- replicas -- sealed.replica_set, do: put_copy(cluster, store, id, whole)
+      call(cluster, node, :apply_heal_reply, [[{:set_segment_replicas, id, replicas}]])
     end
   end
 
@@ -421,12 +444,22 @@ defmodule Malachi.Holes do
           for store <- batch.replica_set -- get(cluster, :down),
               store == batch.primary or store in reached,
               held = copy(cluster, store, id, base),
-              not held.fenced? and end_of(held) == end_of(own),
+              not held.fenced? and end_of(held) >= end_of(own) do
+            # A follower that is ahead acknowledges its own end, and compares nothing.
+            if end_of(held) == end_of(own),
               do: put_copy(cluster, store, id, %{held | records: held.records ++ records})
+          end
 
         majority? = 2 * length(holders) > length(batch.replica_set)
         if majority?, do: {:ok, end_of(own)}, else: {:error, :no_quorum}
     end
+  end
+
+  defp copy_tail(cluster, %{id: id, start_offset: base, replica_set: [primary | followers]}) do
+    %{records: records} = copy(cluster, primary, id, base)
+
+    for store <- followers -- get(cluster, :down),
+        do: put_copy(cluster, store, id, %{copy(cluster, store, id, base) | records: records})
   end
 
   defp fence(cluster, store, id, base) do

@@ -45,6 +45,8 @@ class HarmfulRun:
     moments: tuple[ScriptStep, ...]
     broken: Collection[str]
     """The names of the invariants that the run's last step breaks."""
+    model: Model
+    trace: Trace
 
 
 def shortest_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
@@ -60,7 +62,8 @@ def shortest_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
     if report.trace is None:
         return None
     broken = tuple(each.name for each in report.laws if each.verdict == "broken")
-    return HarmfulRun(world.script, tuple(_script_steps(model, report.trace)), broken)
+    steps = tuple(_script_steps(model, report.trace))
+    return HarmfulRun(world.script, steps, broken, model, report.trace)
 
 
 def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:

@@ -20,8 +20,8 @@ from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
@@ -29,7 +29,7 @@ from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.report import glossary
 from malachi_model.checker.report.citations import CITED, first_paragraph, implementers
 from malachi_model.checker.report.explanations import remedy_facts
-from malachi_model.checker.report.hole_overview import facts_of_hole, finding_lines
+from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, finding_lines
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.report.spec_lookup import PAGES, find, properties
 from malachi_model.checker.support.wording import counted
@@ -125,12 +125,13 @@ def describe_chapter(name: str) -> Facts:
 
 
 def describe_hole(name: str) -> Facts:
-    """Describe a hole of the protocol, with its findings."""
-    hole = next(each for each in HOLES if each.name == name)
-    yield "the hole", hole.title
-    yield from ((what[0].lower() + what[1:], said) for what, said in facts_of_hole(hole).items())
-    yield from finding_lines(hole).items()
-    yield "shortest run", f"malachi-model explain {next(iter(finding_lines(hole)))}"
+    """Describe a hole of the protocol with its findings, or another bug of Malachi."""
+    subject = SUBJECTS[name]
+    lines = finding_lines(subject)
+    yield "the hole" if lines else "the bug", subject.title
+    yield from ((what[0].lower() + what[1:], said) for what, said in facts_of(subject).items())
+    yield from lines.items()
+    yield from (("shortest run", f"malachi-model explain {each}") for each in list(lines)[:1])
 
 
 def describe_repair(name: str) -> Facts:
@@ -334,6 +335,7 @@ If such an id has exactly one invariant, `explain` describes that invariant.
 """
 OTHERS = (
     Catalogue("hole", lambda: (each.name for each in HOLES), describe_hole),
+    Catalogue("bug", lambda: (it.name for it in BUGS.values() if not it.hole), describe_hole),
     Catalogue("repair", REPAIRS.keys, describe_repair),
     Catalogue(
         "remedy", lambda: (it.name + REMEDY for it in FINDINGS if it.remedy), describe_remedy

@@ -8,13 +8,13 @@ from docutils import nodes
 
 from malachi_model.checker.conform.reports.event_stream import RunEvents
 from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
-from malachi_model.checker.report.hole_overview import facts_of_hole, summary
+from malachi_model.checker.report.hole_overview import facts_of, summary
 from malachi_model.checker.report.spec_lookup import find
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.site import table_rows
@@ -98,14 +98,25 @@ def _step_items(told: stories.DisplayedRun) -> Iterator[nodes.list_item]:
 
 
 def findings_page() -> nodes.section:
-    """Return the page of the holes in the protocol, each with its findings."""
+    """Return the page of Malachi's bugs and the other holes, which begins with their table."""
     known = {each.name: each for each in FINDINGS}
-    page = section("Holes and findings", paragraph(summary()))
-    for number, hole in enumerate(HOLES, 1):
-        lines = hole_overview.finding_lines(hole).items()
+    cells = map(hole_overview.bug_row, BUGS.values())
+    rows = (
+        row([[link(name, f"findings.html#{name}")], *([it] for it in rest)])
+        for name, *rest in cells
+    )
+    page = section(
+        "Holes and findings",
+        paragraph(summary()),
+        table(hole_overview.COLUMNS, rows),
+        paragraph(hole_overview.LEGEND),
+    )
+    for each in hole_overview.SUBJECTS.values():
+        lines = hole_overview.finding_lines(each).items()
         variants = {name: [f"{name}: {text} ({known[name].steps} steps)"] for name, text in lines}
-        said = definition_list((label, [text]) for label, text in facts_of_hole(hole).items())
-        page += section(f"{number}. {hole.title}", said, bullets(variants), anchor=hole.name)
+        said = definition_list((label, [text]) for label, text in facts_of(each).items())
+        listed = [bullets(variants)] if variants else []
+        page += section(f"{each.name}: {each.title}", said, *listed, anchor=each.name)
     broken = {
         name: [f"{name} breaks `{each.name}`: {each.sentence}. Without it, {known[name].seen_as}."]
         for name, each in hole_overview.assumed_findings().items()

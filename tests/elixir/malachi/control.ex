@@ -46,8 +46,11 @@ defmodule Malachi.Broker.Control do
   def committed_offsets(broker, group, topic),
     do: Map.get(view(broker, topic).committed_offsets, {group, topic}, %{})
 
-  def bind_topic_policy(broker, topic, name),
-    do: tell(broker, topic, {:bind_topic_policy, topic, name})
+  def bind_topic_policy(broker, topic, name) do
+    if Repairs.on?("topic-versions"),
+      do: Repairs.bind_with_count(broker, topic, name),
+      else: tell(broker, topic, {:bind_topic_policy, topic, name})
+  end
 
   @doc "[RNG-28] The policy name of a topic."
   def topic_policy_name(broker, topic) do

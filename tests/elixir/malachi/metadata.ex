@@ -239,6 +239,18 @@ defmodule Malachi.Metadata do
     {put(metadata, :committed_offsets, {group, topic}, kept), :ok}
   end
 
+  # REP-22
+  defp step(metadata, {:bind_topic_policy, topic, name, count}) do
+    with_topic(metadata, topic, fn metadata, found ->
+      if count == Map.get(found, :bindings, 0) do
+        counted = put(metadata, :topics, topic, Map.put(found, :bindings, count + 1))
+        step(counted, {:bind_topic_policy, topic, name})
+      else
+        {metadata, {:error, {:outdated, Map.get(found, :bindings, 0)}}}
+      end
+    end)
+  end
+
   # RNG-27
   defp step(metadata, {:bind_topic_policy, topic, name}) do
     with_topic(metadata, topic, fn metadata, found ->

@@ -147,6 +147,14 @@ defmodule Malachi.Repairs do
 
   # The control plane
 
+  @doc "[REP-22] Sends a binding with the topic's count of bindings, which a refusal reveals."
+  def bind_with_count(broker, topic, name) do
+    send_with = &Control.tell(&1, topic, {:bind_topic_policy, topic, name, &2})
+
+    with {broker, {:error, {:outdated, count}}} <- send_with.(broker, 0),
+         do: send_with.(broker, count)
+  end
+
   @doc "Returns what a command comes to, given what the documented control plane made of it."
   def decided(before, command, documented) do
     [

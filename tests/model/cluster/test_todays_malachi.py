@@ -14,11 +14,10 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, status_of
+from malachi_model.checker.model.findings.today import STATUSES, VERSION
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.checklist import PARTS, checklist
-from malachi_model.checker.report.hole_overview import overview
 from malachi_model.checker.search.explore import search
 from tests.support.schemas import validator
 from tests.support.shared_searches import shortest_run
@@ -44,8 +43,8 @@ def told(*acts, callers="today", **settings):
 
 @pytest.mark.slow_except(every=10)
 @each_scripted
-def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_reachable(status):
-    assert (shortest_run(status.scope) is not None) == status.is_reachable
+def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_code(status):
+    assert (shortest_run(status.scope) is not None) == status.is_in_code
 
 
 @pytest.mark.slow_except(every=10)
@@ -56,7 +55,7 @@ def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is
 
 @pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize(
-    "status", [each for each in SCRIPTED if each.is_reachable], ids=lambda each: each.finding
+    "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
 )
 def test_a_reachable_finding_opens_a_hole_that_its_repairs_close(status):
     found = shortest_run(status.scope)
@@ -65,10 +64,7 @@ def test_a_reachable_finding_opens_a_hole_that_its_repairs_close(status):
     repairs = with_dependencies(status.repairs)
 
     assert any({*each.repairs} & {*repairs} for each in CAUSES if each.name in opened)
-    left = shortest_run(f"{status.scope},repairs={'+'.join(repairs)}")
-    # With keep-latch alone, the batch of F46 is refused and not lost. keep-edge lets it through.
-    expected = ("no_request_fails_without_a_cause",) if status.finding == "F46" else None
-    assert (left and left.broken) == expected
+    assert shortest_run(f"{status.scope},repairs={'+'.join(repairs)}") is None
 
 
 def test_only_the_leader_writes_and_serves_a_head():
@@ -142,18 +138,6 @@ def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
 def test_callers_that_mean_nothing_are_refused(name, capsys, golden):
     assert run(["check", name]) == 2
     golden("check", capsys.readouterr().err)
-
-
-def test_real_holes_come_first_and_false_findings_are_marked():
-    text = " ".join(" ".join(overview(is_whole=True)).split())
-    reachable = [status_of(each).is_reachable for each in HOLES]
-    places = [text.index(each.title) for each in HOLES]
-
-    assert reachable == sorted(reachable, reverse=True)
-    assert places == sorted(places)
-    assert text.count(f"eachable in {VERSION} (") == len(CAUSES)
-    assert all(f"{name} [fixed," in text for name in ("F62", "F65"))
-    assert all(f"{name} [impossible," in text for name in ("F25", "F63"))
 
 
 @pytest.mark.slow

@@ -6,17 +6,12 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.defects.seeding import judged_by, world_with
+from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
-from malachi_model.checker.model.findings.holes import ASSUMED, CAUSES, FOREMOST, Likelihood
-from malachi_model.checker.model.findings.today import HOLES
-from malachi_model.checker.report.hole_overview import assumed_findings, overview, short_description
+from malachi_model.checker.model.findings.holes import ASSUMED, CAUSES, Likelihood
+from malachi_model.checker.report.hole_overview import all_descriptions, assumed_findings
 from malachi_model.checker.search.breadth_first import search
-
-
-def text_of(*, is_whole):
-    return " ".join(" ".join(overview(is_whole=is_whole)).split())
 
 
 def test_every_finding_has_one_line_in_causes_toml():
@@ -45,16 +40,15 @@ def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up()
     ] == []
 
 
-def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(golden):
-    short, whole = text_of(is_whole=False), text_of(is_whole=True)
+def test_the_descriptions_have_each_hole_once_and_name_every_finding():
+    text = " ".join(" ".join(all_descriptions()).split())
+    places = [text.index(f"{each.name}: {each.title}") for each in HOLES]
 
-    assert {cause.name for cause in HOLES if cause.way in short} == {
-        each.name for each in HOLES[:FOREMOST]
-    }
-    assert all(cause.closed_by in short for cause in HOLES[:FOREMOST])
-    assert all(whole.count(cause.way) == 1 and cause.closed_by in whole for cause in CAUSES)
-    assert {each.name for each in FINDINGS} <= {word.strip("(,)") for word in short.split()}
-    golden("findings", short)
+    assert places == sorted(places)
+    assert all(text.count(cause.way) == 1 for cause in CAUSES)
+    assert {each.name for each in FINDINGS} <= set(text.split())
+    assert all(f"{name} [fixed," in text for name in ("F62", "F65"))
+    assert all(f"{name} [impossible," in text for name in ("F25", "F22", "F29"))
 
 
 @pytest.mark.slow
@@ -71,9 +65,7 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
 
 
 @pytest.mark.slow
-def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
-    assert all(f"({each.name})" in text_of(is_whole=False) for each in HOLES)
-
+def test_the_name_of_a_hole_selects_its_findings(capsys):
     assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
 
     report = json.loads(capsys.readouterr().out)
@@ -83,11 +75,3 @@ def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
 def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
     assert run(["findings", "F13"]) == 2
     assert "malachi-model defects D150" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.name)
-def test_the_short_text_of_every_hole_names_a_repair(cause):
-    named = " ".join(short_description(cause)).partition("Repair: ")[2].replace(",", " ").split()
-
-    assert named
-    assert {*named} <= REPAIRS.keys()

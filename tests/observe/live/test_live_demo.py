@@ -221,7 +221,8 @@ def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_she
     blocks = BLOCK.findall("".join(each.read_text("utf-8") for each in pages))
     files = {name: text for name, kind, text in blocks if kind == "toml" and "\ndo = " in text}
     every = ["kill", "pause", "cut-off", "split"]
-    expected = {"faults.toml": ["kill"], "compose.toml": every, "kubernetes.toml": every}
+    uncut = ["kill", "pause", "split"]
+    expected = {"faults.toml": ["kill"], "compose.toml": every, "kubernetes.toml": uncut}
 
     assert set(files) == set(expected)
     for name, text in files.items():

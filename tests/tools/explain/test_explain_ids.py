@@ -19,6 +19,7 @@ from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
@@ -59,6 +60,7 @@ IDS = {
     "defect": with_titles(DEFECTS),
     "finding": with_titles(FINDINGS),
     "hole": names(CAUSES),
+    "bug": names(each for each in BUGS.values() if not each.hole),
     "repair": REPAIRS,
     "remedy": [f"{each.name}-remedy" for each in FINDINGS if each.remedy],
     "assumption": with_titles(ASSUMPTIONS),

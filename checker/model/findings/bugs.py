@@ -1,0 +1,74 @@
+"""The bugs that Malachi has today, with their places in its source: see `bugs.toml`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.checker.model.findings.holes import CAUSES, Hole
+from malachi_model.checker.model.findings.today import STATUSES, Evidence, Status, status_of
+from malachi_model.checker.support.inputs import shipped_toml
+
+
+@dataclass(frozen=True, slots=True)
+class Bug:
+    """A hole that Malachi's callers can reach, or a place where it breaks the specification.
+
+    `bugs.toml` explains the fields.
+    """
+
+    name: str
+    title: str
+    seen_as: str
+    harm: str
+    trigger: str
+    needs: str
+    places: Mapping[str, str]
+    evidence: Evidence = "run"
+    repairs: Sequence[str] = ()
+    """The repairs that close all of it, without those that they need."""
+    hides: bool = False
+    instead: str = ""
+    doubt: str = ""
+    upstream: int | None = None
+    scenarios: Sequence[str] = ()
+    deviations: Sequence[str] = ()
+    fix: str = ""
+
+    @property
+    def hole(self) -> Hole | None:
+        """The hole of the protocol that this bug is; None if the bug breaks the specification."""
+        return _HOLES.get(self.name)
+
+
+def reachable_findings(hole: Hole) -> list[Status]:
+    """Return the statuses of a hole's findings that can happen in today's Malachi."""
+    return [STATUSES[each] for each in hole.variants if STATUSES[each].is_reachable]
+
+
+def _bug_from(name: str, entry: Mapping[str, Any]) -> Bug:
+    """Return the bug of an entry of `bugs.toml`, completed from its hole if it is one."""
+    if (hole := _HOLES.get(name)) is None:
+        return Bug(name, **entry)
+    repairs = tuple(dict.fromkeys(it for each in reachable_findings(hole) for it in each.repairs))
+    fields = {"seen_as": hole.seen_as, "evidence": status_of(hole).evidence, **entry}
+    return Bug(name, hole.title, repairs=repairs, **fields)
+
+
+def source_of(place: str) -> tuple[str, str]:
+    """Return the file of a place such as `Broker.put_cache/3`, and the commit that was read."""
+    file, commit = LISTED["modules"][place.partition(".")[0]]
+    return file, commit
+
+
+_HOLES = {each.name: each for each in CAUSES}
+LISTED = shipped_toml("malachi_model.checker.model.findings", "bugs.toml")
+REPOSITORY: str = LISTED["repository"]
+BUGS: Mapping[str, Bug] = {name: _bug_from(name, each) for name, each in LISTED["bugs"].items()}
+"""Malachi's bugs by name, the worst first."""
+FIXED: Mapping[str, str] = LISTED["fixed"]
+"""For each known deviation that today's source no longer has, the reason."""
+HOLES: tuple[Hole, ...] = (
+    *(each.hole for each in BUGS.values() if each.hole),
+    *(each for each in CAUSES if each.name not in BUGS),
+)
+"""All holes: first those that Malachi has today, in the order of `BUGS`."""

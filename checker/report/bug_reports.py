@@ -1,0 +1,160 @@
+"""A report on one of Malachi's bugs in Markdown, with the sections of Malachi's issue template."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from textwrap import dedent, fill
+
+from malachi_model.checker.model.findings.bugs import REPOSITORY, Bug, source_of
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.today import VERSION, Status, status_of
+from malachi_model.checker.report import stories
+from malachi_model.checker.report.expectations import record_of
+from malachi_model.checker.report.explanations import explain_finding
+from malachi_model.checker.report.exunit.elixir_files import HELPER, IMITATED, exunit_test
+from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.hole_overview import NEW_COMMANDS, WIDTH, planned_repairs
+
+ONE_NODE = "`f1` and `b1` are one node."
+WHAT_RAN = {
+    "run": "a copy of Malachi's `Broker` and `Metadata`, under imitated servers and stores",
+    "read": "no Malachi code that is at fault; the model was compared with the source",
+    "modelled": "no Malachi code; the steps were not traced through the source",
+}
+
+
+def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
+    """Return the report on a bug. For a hole, `run` is the run of its main finding."""
+    status = status_of(bug.hole) if bug.hole else None
+    blocks = [
+        f"# {bug.title}",
+        "## Context",
+        *_context(bug),
+        *(_interleaving(bug, status, run) if status and run else ()),
+        "### What was run, and what only read",
+        "\n".join(_evidence(bug)),
+        "## Plan",
+        *_options(bug),
+        "## Risks and open questions",
+        "\n".join(f"- {each}" for each in _risks(bug)),
+        "## Verification",
+        *_verification(bug, status, run),
+        "## PR",
+        *("**Branch**", _code(f"fix/{bug.name}")),
+        *("**Description**", _code(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
+    ]
+    return "\n\n".join(blocks)
+
+
+def _code(text: str, language: str = "") -> str:
+    """Return a fenced block of code."""
+    return f"```{language}\n{text.strip()}\n```"
+
+
+def _link(place: str) -> str:
+    """Return a function of Malachi, with a link to its file at the commit that was read."""
+    file, commit = source_of(place)
+    return f"`{place}` in [{file} at {commit[:8]}]({REPOSITORY}/blob/{commit}/{file})"
+
+
+def _context(bug: Bug) -> Iterator[str]:
+    """Yield the paragraphs on a bug's harm, its conditions and its places."""
+    yield f"**{bug.seen_as}**"
+    if bug.hole:
+        yield f"{bug.hole.way} (A frontend is a node's `BrokerServer`, and its view is the cache.)"
+    yield f"What it takes in Malachi {VERSION}: {bug.needs}"
+    if bug.upstream:
+        yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
+    yield "### Place"
+    yield "\n".join(f"- {_link(place)}. {fault}" for place, fault in bug.places.items())
+
+
+def _displayed(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
+    """Prepare a finding's run with today's callers for display."""
+    finding = next(each for each in FINDINGS if each.name == status.finding)
+    record = replace(record_of(finding), scope=status.scope, build=lambda: run.model)
+    return stories.displayed_run(explain_finding(finding), record, run.trace)
+
+
+def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
+    """Yield a finding's run with today's callers as text: each step, with its messages."""
+    shown = _displayed(status, run)
+    yield f"The run of {status.finding}, as Malachi makes the calls. {ONE_NODE}"
+    yield from (fill(each, WIDTH) for each in shown.legend)
+    for number, (label, _) in enumerate(shown.steps, 1):
+        yield f"{number}. {label}"
+        yield from (f"     {line}" for line in shown.message_lines(number))
+    yield f"This breaks a promise: {run.trace.law.sentence}"
+
+
+def _interleaving(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
+    """Yield a bug's run as numbered steps and as a diagram, and the command that shows it."""
+    shown = _displayed(status, run)
+    yield from ("### Interleaving", " ".join((ONE_NODE, *(it.strip("()") for it in shown.legend))))
+    steps = (stories.escape_cell(label) for label, _ in shown.steps)
+    yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
+    yield f"The last step breaks a promise: {run.trace.law.sentence}"
+    yield _code(shown.diagram, "mermaid")
+    yield "The model checker `malachi-model` searches this run again, and prints it:"
+    yield _code(f"malachi-model findings {bug.name}", "sh")
+
+
+def _evidence(bug: Bug) -> Iterator[str]:
+    """Yield a list of what was run, what was read, and what was not tried."""
+    model = "an executable model of the protocol, and " if bug.hole else "conformance tests on "
+    yield f"- Run: {model}{WHAT_RAN[bug.evidence]}."
+    yield "- Read, by a language model: the functions above and their callers, at those commits."
+    yield "- Not tried: a running cluster."
+
+
+def _options(bug: Bug) -> Iterator[str]:
+    """Yield the lettered options for a bug, the recommended one first."""
+    steps = [
+        f"{number}. `{step.name}`, in {' and '.join(f'`{it}`' for it in step.places)}."
+        f" {step.change} Cost: {step.cost}."
+        for number, step in enumerate(planned_repairs(bug), 1)
+    ]
+    repair = "\n".join(("Make these changes, in this order.\n", *steps)) if steps else bug.fix
+    options = [f"Repair it.** {repair}"]
+    options += [f"A smaller fix.** {bug.instead}"] if bug.instead else []
+    options += [f"Do nothing.** That costs no work, and leaves this: {bug.harm}."]
+    yield from (f"**{letter}. {each}" for letter, each in zip("ABC", options, strict=False))
+    reason = "the model's run no longer does harm with it" if steps else "it is small and local"
+    unchecked = " B was not searched on the model." if bug.instead else ""
+    yield f"Recommendation: A, because {reason}.{unchecked}"
+
+
+def _risks(bug: Bug) -> Iterator[str]:
+    """Yield what is assumed in a bug's report, and what its repair could break."""
+    yield from [bug.doubt] if bug.doubt else ()
+    yield "The files were read at different commits, and a later one may have fixed this."
+    yield "The fix has never run in Malachi, and its cost was not measured."
+    if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):
+        yield NEW_COMMANDS
+
+
+def _verification(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
+    """Yield the test that fails without a bug's fix, and the commands that run it."""
+    if status is None or run is None or bug.hole is None:
+        yield "In a checkout of Malachi, these scenarios fail without the fix:"
+        commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]
+        yield _code("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
+        return
+    if status.promise:
+        yield (
+            "This test asserts the promise to the client. On a stand-in for Malachi's modules it"
+            " fails without the fix, and passes with it:"
+        )
+        yield _code(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
+        yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
+        write = f"malachi-model findings {status.finding} --exunit test/holes"
+        yield _code(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
+    else:
+        yield "No ExUnit test is generated for this bug. A test has to play the steps above."
+    if status.switch:
+        yield (
+            f"The helper imitates {IMITATED[status.switch]}, so it cannot see a fix there. Its"
+            f" switch `{status.switch}` imitates one."
+        )
+    repairs = "+".join(each.name for each in planned_repairs(bug))
+    yield "With option A, the model holds in the same steps:"
+    yield _code(f"malachi-model check {status.scope},repairs={repairs}", "sh")

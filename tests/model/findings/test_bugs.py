@@ -1,0 +1,191 @@
+"""The table of Malachi's bugs, the plan of their repairs, and the report on each."""
+
+import json
+import re
+import shlex
+
+import pytest
+from docutils import nodes
+
+from malachi_model.checker.commands.core import findings as command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cases.deviations import known_deviations
+from malachi_model.checker.model.findings.bugs import BUGS, FIXED, reachable_findings, source_of
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.findings.plan import PLAN, repairs_after
+from malachi_model.checker.model.findings.today import STATUSES, status_of
+from malachi_model.checker.report import expectations
+from malachi_model.checker.report.expectations import RecordResults
+from malachi_model.checker.report.hole_overview import table_lines
+from malachi_model.checker.tools.site.evidence import findings_page
+from tests.support.schemas import validator
+from tests.support.shared_searches import shortest_run
+
+HIDING = {
+    "no_acknowledged_record_is_lost",
+    "no_acknowledged_record_is_hidden",
+    "no_cursor_passes_a_promised_record",
+    "no_consumer_is_caught_up_while_records_are_stored",
+    "a_consumer_is_never_stuck",
+    "a_consumer_gets_only_what_was_produced_for_its_keys",
+}
+SECTIONS = ["Context", "Plan", "Risks and open questions", "Verification", "PR"]
+HOLES = [each for each in BUGS.values() if each.hole]
+
+
+def scripts_of(bug):
+    return [each.scope for each in reachable_findings(bug.hole) if each.scope]
+
+
+def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed():
+    deviations = [*FIXED, *(name for each in BUGS.values() for name in each.deviations)]
+    scenarios = {name for each in BUGS.values() for name in each.scenarios}
+
+    assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
+    assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
+    assert scenarios <= {each.id for each in shipped_scenarios()}
+    assert all(each.hole or each.scenarios for each in BUGS.values())
+    assert all(bool(each.repairs) != bool(each.fix) for each in BUGS.values())
+
+
+def test_every_place_is_a_function_in_a_file_at_a_commit():
+    for place in (it for each in (*BUGS.values(), *PLAN.values()) for it in each.places):
+        assert re.fullmatch(r"\w+\.\w+\??/\d", place)
+        assert re.fullmatch(r"lib/[\w/]+\.ex [0-9a-f]{40}", " ".join(source_of(place)))
+
+
+@pytest.mark.slow_except(every=9)
+@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
+def test_a_hole_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug):
+    broken = {name for scope in scripts_of(bug) for name in shortest_run(scope).broken}
+
+    assert bug.hides == bool(broken & HIDING)
+
+
+def test_the_table_fits_one_screen_and_names_no_finding(golden):
+    lines = "\n".join(table_lines()).splitlines()
+
+    assert len(lines) < 30
+    assert max(map(len, lines)) <= 120
+    assert not re.search(r"\bF\d", " ".join(lines))
+    golden("findings", "\n".join(lines))
+
+
+def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
+    closed = [name for each in PLAN.values() for name in each.closes]
+    tested = [it.finding for it in STATUSES.values() if it.promise and it.is_reachable]
+
+    assert all({*REPAIRS[it.name].needs} <= {*repairs_after(it.number)} for it in PLAN.values())
+    assert all({*each.repairs} <= PLAN.keys() for each in BUGS.values())
+    assert sorted(closed) == sorted(each.name for each in BUGS.values() if each.repairs)
+    assert sorted(it for each in PLAN.values() for it in each.tests) == sorted(tested)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
+def test_a_hole_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
+    """`python -m bench.adoption` searches all scopes after each step."""
+    (step,) = (each for each in PLAN.values() if bug.name in each.closes)
+
+    # This script sets a group back on purpose, which commit-upward refuses.
+    scripts = {step.number: scripts_of(bug)}
+    scripts[len(PLAN)] = [each for each in scripts_of(bug) if "replayed-commit" not in each]
+
+    for steps, scopes in scripts.items():
+        repairs = "+".join(list(PLAN)[:steps])
+        assert [it for it in scopes if shortest_run(f"{it},repairs={repairs}")] == []
+
+
+def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
+    assert run(["findings", "--plan"]) == 0
+
+    golden("findings", capsys.readouterr().out.split("\n\n")[2])
+
+
+def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
+    """`test_released.py` compares the rows of the findings, so their searches are left out."""
+    monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
+    monkeypatch.setattr(command, "search_with_todays_callers", lambda _: {})
+
+    assert run(["findings", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    validator("findings").validate(report)
+    sizes = [len(each) for each in (report["causes"], report["bugs"], report["plan"])]
+    assert sizes == [len(CAUSES), len(BUGS), len(PLAN)]
+    assert report["today"]["findings"].keys() == STATUSES.keys()
+
+
+@pytest.mark.slow
+def test_a_named_hole_shows_its_place_and_its_runs_only_with_all(capsys):
+    assert run(["findings", "closed-head"]) == 0
+    short = capsys.readouterr().out
+    assert run(["findings", "closed-head", "--all"]) == 0
+
+    assert "lib/malachi/broker.ex at 6b689d04" in " ".join(short.split())
+    assert "findings F50" not in short
+    assert "findings F50" in capsys.readouterr().out
+
+
+def test_a_bug_that_is_no_hole_selects_no_finding(capsys):
+    assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    assert ([it["name"] for it in report["bugs"]], report["findings"]) == (["gap-before-empty"], [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
+    assert run(["findings", bug.name, "--issue"]) == 0
+    report = capsys.readouterr().out
+    commands = re.findall(r"(?m)^malachi-model (check .*|findings \S+)$", report)
+    steps = report.partition("### Interleaving")[2].partition("```")[0].replace("\\", "")
+
+    assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
+    assert ("```mermaid" in report) == bool(bug.hole)
+    assert ("/issues/269" in report) == (bug.name == "returning-primary")
+    assert [run(shlex.split(each)) for each in commands] == ([0, 0] if bug.hole else [])
+    shown = capsys.readouterr().out
+    assert all(each in shown for each in re.findall(r"(?m)^\d+\. .*", steps))
+    assert "holds but for" not in shown
+
+
+@pytest.mark.slow
+def test_the_report_on_the_worst_bug(capsys, golden):
+    assert run(["findings", next(iter(BUGS)), "--issue"]) == 0
+
+    golden("findings", re.sub(r"(?s)```mermaid.*?```", "DIAGRAM", capsys.readouterr().out))
+
+
+@pytest.mark.parametrize(
+    ("given", "code"),
+    [
+        ("--issue", 2),
+        ("--issue F15", 2),
+        ("--issue expired-rang", 2),
+        ("--issue expired-range stale-end", 2),
+        ("--issue expired-range --format json", 2),
+        ("--issue recreated-topic", 5),
+        ("--issue F35", 5),
+        ("--plan expired-range", 2),
+        ("--plan --issue", 2),
+    ],
+)
+def test_a_report_or_a_plan_that_cannot_be_given_gets_one_line(given, code, capsys, golden):
+    assert run(["findings", *given.split()]) == code
+    printed = capsys.readouterr()
+
+    assert printed.out == ""
+    golden("findings", printed.err)
+
+
+def test_the_page_of_the_site_begins_with_the_table():
+    page = findings_page()
+    _title, _summary, table, *_ = page.children
+    names = [each.astext() for each in table.findall(nodes.reference)]
+
+    assert names == list(BUGS)
+    assert {*names} <= {each.get("anchor") for each in page.children}
