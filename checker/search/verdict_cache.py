@@ -69,6 +69,15 @@ class VerdictCache:
             return why_not_cached(error)
         return None
 
+    def note_calls(self, name: str) -> None:
+        """Store under `name` which watched functions have run, whatever else has changed."""
+        with suppress(OSError):
+            write_verdict(fingerprints.digest(name), frozenset(self._ran), result=True)
+
+    def are_calls_unchanged(self, name: str) -> bool:
+        """Return whether calls were noted under `name`, and none of those functions was edited."""
+        return bool(self.read(fingerprints.digest(name)))
+
     def why_uncacheable(self) -> str | None:
         """Return why results must not be cached, or None if they may be.
 

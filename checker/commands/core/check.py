@@ -20,7 +20,7 @@ from malachi_model.checker.support.shards import Shard
     "level",
     flag_value=Level.DEEP,
     type=Level,
-    help="Also search the larger scopes, and those in the mode authoritative, and play ten"
+    help="Also search the larger scopes, and those in the mode authoritative, and play 20"
     " times the random runs. It takes some minutes.",
 )
 @click.option(

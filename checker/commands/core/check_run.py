@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
 
-RUNS = {Level.QUICK: 2_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs a check of each level plays."""
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.scopes.naming import model_of_scope
 from malachi_model.checker.search.explore import Engine, Options, search
-from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError, digest
+from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, collector_paused
 from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdicts
@@ -129,7 +129,9 @@ class Searches(ExitStack):
 
         Its report may be out of date all the same, for example after the edit of a constant.
         """
-        return self._verdict_cache is not None and bool(self._verdict_cache.read(digest(job.batch)))
+        return self._verdict_cache is not None and self._verdict_cache.are_calls_unchanged(
+            job.batch
+        )
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
         """Search the job's model with `how`; cache the report if `cached(job)` came first."""
@@ -146,7 +148,7 @@ class Searches(ExitStack):
         report = how(job.build())
         if key is None or report.stopped_by is not None:
             return report, verdicts.why_uncacheable()
-        verdicts.write(digest(job.batch), result=True)  # for `_is_unaffected`
+        verdicts.note_calls(job.batch)
         return report, verdicts.write(key, report)
 
     def _play_and_cache(self, sample: "Sample") -> "tuple[Tally, str | None]":

@@ -146,10 +146,15 @@ def shrink_difference(suites: Suites, difference: VersionDifference) -> Comparis
 def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Iterator[str]:
     """Yield the scopes to compare: those of the named or default ones that both versions have.
 
+    The default ones are those of a default check, and the open search of each starting state.
     A scope that only one version has is noted in `result` as not compared.
     """
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
-    default = dict.fromkeys(each.name for each in listed if each.level == "quick")
+    default = dict.fromkeys(
+        each.name
+        for each in listed
+        if (":" not in each.name if each.name.startswith("open-") else each.level == "quick")
+    )
     if pair.new.repairs:
         default = {each: None for each in default if each.startswith("client-")}
     for name in named or (each + FEWER_ACTS * each.startswith("open-") for each in default):

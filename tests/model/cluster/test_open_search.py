@@ -34,7 +34,9 @@ from malachi_model.checker.support.exits import Exit
 from tests.support.schemas import validator
 
 DEFAULT = [each for each in SCOPES if each.level is Level.QUICK and is_scripted(each.name)]
-OPEN = [each.name for each in DEFAULT if settings_named(each.name).script.acts]
+SEARCHED = [each.name for each in DEFAULT if settings_named(each.name).script.acts]
+OPEN = [each for each in SEARCHED if ":" not in each]
+STARTS = [it.name for it in SCOPES if it.name.startswith("open-") and ":" not in it.name]
 MECHANISMS = {
     "reshape": "split or merge",
     "stop": "broker failure",
@@ -68,7 +70,7 @@ def assert_both_searches_agree(build):
 
 @pytest.mark.slow_except(every=14)
 @pytest.mark.parametrize(
-    "name", [*CLIENT_SCOPES[::3], *(f"{each}:acts=1" for each in OPEN), "open-expired:acts=2"]
+    "name", [*CLIENT_SCOPES[::3], *(f"{each}:acts=1" for each in STARTS), "open-expired:acts=2"]
 )
 def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
     assert assert_both_searches_agree(scope_named(name).build).verdict == "holds"
@@ -99,10 +101,9 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
         search(scripted_model("", Script(acts=1, anytime=("produce",), frontends=1), 0, rules))
 
 
-def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both_protocols():
+def test_the_default_check_judges_harm_from_six_starts_in_both_protocols():
     repaired = {parse_name(each).world for each in OPEN if parse_name(each).repairs}
 
-    assert sum(each.size.states for each in DEFAULT) >= 400_000
     assert len(repaired) >= 6
     assert repaired == {each for each in OPEN if not parse_name(each).repairs}
     for name in OPEN:
@@ -112,10 +113,16 @@ def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both
         assert not parse_name(name).repairs or "hole" not in " ".join(recorded_counts()[name])
 
 
+def test_the_deep_check_judges_harm_in_400_000_states_with_three_acts():
+    deep = [each for each in SCOPES if each.is_searched_at(Level.DEEP) and is_scripted(each.name)]
+
+    assert sum(it.size.states for it in deep if settings_named(it.name).script.acts == 3) >= 400_000
+
+
 def test_every_kind_of_act_is_in_some_default_scope():
     kinds = {each.kind for each in ACTS.values() if each.is_searched}
 
-    assert {kind for each in OPEN for kind in settings_named(each).script.anytime} == kinds
+    assert {kind for each in SEARCHED for kind in settings_named(each).script.anytime} == kinds
     assert kinds == {*kinds_of_acts()} == {each.kind for each in ACTS.values()} - {""}
 
 
@@ -145,7 +152,7 @@ def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name
 
     orders, overlaps = orders_in(f"{name}:faults=0")
 
-    assert name in OPEN
+    assert f"{name}:faults=0" in SEARCHED
     for size, count in ((2, 10), (3, 10)):
         groups = [each for each in combinations(kinds, size) if {*permutations(each)} <= orders]
         assert len(groups) == count
@@ -195,13 +202,14 @@ def test_a_breach_that_no_hole_explains_is_news():
 
 @pytest.mark.slow
 def test_the_report_counts_the_breaches_of_each_hole(capsys):
-    assert run(["check", "open-pair", "--format", "json"]) == Exit.OK
+    assert run(["check", "open-single", "--format", "json"]) == Exit.OK
     report = json.loads(capsys.readouterr().out)
 
     validator("check").validate(report)
     (scope,) = report["scopes"]
-    recorded = recorded_counts()["open-pair"]["hole no-majority"].judged
-    assert scope["holes"] == {"no-majority": int(recorded)}
+    recorded = recorded_counts()["open-single"]
+    holes = ("missing-copy", "unanswered-removal")
+    assert scope["holes"] == {each: int(recorded[f"hole {each}"].judged) for each in holes}
 
 
 @pytest.mark.parametrize(

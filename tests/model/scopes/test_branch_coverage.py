@@ -22,7 +22,7 @@ LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))[
 
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
-"""Some default scopes, of the open ones two acts. They reach all that is not listed."""
+"""Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
 RUNS = 300
 """The first random runs of `check` add the faults and the third acts."""
 
@@ -47,7 +47,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
     measure.set_option("run:disable_warnings", ["already-imported"])
     with measure.collect():
         for name in SCOPES:
-            assert scope_named(name).level is Level.QUICK
+            assert scope_named(name).is_searched_at(Level.DEEP)
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
             assert search(scope_named(fewer).build()).verdict == "holds"
         assert Sample(frozenset(REPAIRS), range(RUNS)).play().failing is None
