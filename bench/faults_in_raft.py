@@ -12,7 +12,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by, names_of
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import entry_of, parse_name, settings_named
+from malachi_model.checker.model.scopes.naming import parse_name, scope_entry, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
@@ -43,7 +43,7 @@ def main() -> int:
     """Print a line for each fault, and the totals by mode. Fail if one is not noticed."""
     totals = Counter[str]()
     for name in sys.argv[1:] or FAULTS:
-        if not entry_of(FAULTS[name].scope):
+        if not scope_entry(FAULTS[name].scope):
             print(name, f"needs {FAULTS[name].scope}, which is larger than the default")
             totals["beyond the default"] += 1
             continue

@@ -93,7 +93,7 @@ def record_figures(chosen: list[Figure], root: Path = ROOT) -> None:
     """Search each figure's model, and write its size. Refuse if a verdict has changed."""
     jobs = [Job(each.build, is_small=True) for each in chosen]
     with Searches() as searches:
-        reports = dict(searches.all(jobs, cores()))
+        reports = dict(searches.run_all(jobs, cores()))
     for at, figure in enumerate(chosen):
         report = reports.get(at)
         if report is None or (report.trace is not None) != figure.is_broken:

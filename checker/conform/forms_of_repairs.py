@@ -44,7 +44,7 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
     """[REP-1] Run the call `op` by `inner`; keep the views its commands got, even if it fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
-    at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
+    at = len(call.arguments) + [kind for _, kind in call.callbacks].index("command")
 
     def send_command(held: View, request: Command) -> tuple[View, CommandReply]:
         """Send a command, and remember the view if it changed."""
@@ -52,11 +52,13 @@ def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> o
         came.extend([(view, request)] if view is not held else [])
         return view, reply
 
-    after, reply = call.sort(front, inner(front, *given[:at], send_command, *given[at + 1 :]))
+    after, reply = call.split_result(
+        front, inner(front, *given[:at], send_command, *given[at + 1 :])
+    )
     kept = front
     for view, request in came:
         kept = keep_view(kept, view, request)
-    return call.unsort(replace(after, view=kept.view, journal=kept.journal), reply)
+    return call.join_result(replace(after, view=kept.view, journal=kept.journal), reply)
 
 
 def maybe_newer_topics(held: View, read: View, world: Backend) -> list[TopicName]:
@@ -233,11 +235,11 @@ def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
 
 def clamp_durable_ends(op: str, inner: Function, front: Frontend, *given: object) -> object:
     """Run the call `op` by `inner`; then cap each range's acknowledged end at its next offset."""
-    after, reply = CALLS[op].sort(front, inner(front, *given))
+    after, reply = CALLS[op].split_result(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}
         after = replace(after, durable=Map(marks))
-    return CALLS[op].unsort(after, reply)
+    return CALLS[op].join_result(after, reply)
 
 
 def lowest_horizon(front: Frontend, range_id: RangeId) -> int:

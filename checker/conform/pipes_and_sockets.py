@@ -20,7 +20,7 @@ from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFu
 from malachi_model.checker.conform.messages import BYE, Limits, Message
 from malachi_model.checker.model.calls.terms import (
     MalformedError,
-    excerpt,
+    line_excerpt,
     parse_json_line,
     to_json_line,
 )
@@ -72,7 +72,7 @@ class Streams:
         asked = 0
         while True:
             if self._buffer:
-                unexpected = excerpt(bytes(self._buffer[:200]))
+                unexpected = line_excerpt(bytes(self._buffer[:200]))
                 raise ChannelError("error/protocol", f"sent unexpected output: {unexpected}")
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(to_json_line(message), deadline)
@@ -197,7 +197,7 @@ class Streams:
         said = f"did not answer within {self._turn_ms:,} ms"
         if not self._buffer:
             return said
-        return f"{said}; it wrote half a line: {excerpt(bytes(self._buffer[:200]))}"
+        return f"{said}; it wrote half a line: {line_excerpt(bytes(self._buffer[:200]))}"
 
     def _exit_error(self) -> ChannelError:
         """Wait briefly for the adapter to exit; return an error that says how it ended."""
@@ -207,7 +207,7 @@ class Streams:
         self._drain_stderr()
         said = how or "closed the connection"
         if self._buffer:
-            said += f" in the middle of a line: {excerpt(bytes(self._buffer[:200]))}"
+            said += f" in the middle of a line: {line_excerpt(bytes(self._buffer[:200]))}"
         return ChannelError("error/exit", said)
 
 
@@ -234,7 +234,7 @@ def parse_message(line: bytes) -> Message:
     try:
         return parse_json_line(line)
     except MalformedError as error:
-        said = f"{NO_MESSAGE}: {error}: {excerpt(line) or 'an empty line'}"
+        said = f"{NO_MESSAGE}: {error}: {line_excerpt(line) or 'an empty line'}"
         raise ChannelError("error/protocol", said) from None
 
 

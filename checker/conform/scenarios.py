@@ -24,7 +24,7 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import begun as case_begun
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
-from malachi_model.checker.model.cases.machine import MadeCall, encode_args, open_options
+from malachi_model.checker.model.cases.machine import MadeCall, encode_args, parse_open_options
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -118,7 +118,7 @@ def steps_of_call(called: MadeCall) -> Iterator[Step]:
     broker, args = called.frontend, called.args
     match called.call:
         case "open":
-            options, keeps_journal = open_options(**args)
+            options, keeps_journal = parse_open_options(**args)
             yield BrokerCall(broker, "open", plain_options(options) | {"view": ViewOf()})
             if keeps_journal and called.shown == "ok":
                 yield BrokerCall(broker, "journal")

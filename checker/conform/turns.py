@@ -150,7 +150,7 @@ class CallChecker:
         if self._is_loose or not self._accept_request(effect):
             return self._answer_unexpected(kind, effect)
         self._seen.append(effect)
-        fault = self._script.next(kind, effect)
+        fault = self._script.next_fault(kind, effect)
         at = len(self._seen) - 1
         exchange = self._alive[0].exchanges[at]
         self._remember_read(effect, exchange.answer, fault)
@@ -168,7 +168,7 @@ class CallChecker:
         if self._level in {"L0", "L1"} or self._is_optional(effect):
             self._is_loose = True
             self._seen.append(effect)
-            fault = self._script.next(kind, effect)
+            fault = self._script.next_fault(kind, effect)
             view = self._alive[0].front.view
             settled = environment.perform_request(self._world, effect, fault, view, self._asked.now)
             self._world = settled.world

@@ -50,7 +50,7 @@ def is_covered(defect: str) -> bool:
     """
     fault = FAULTS[defect]
     world = settings_named(fault.scope)
-    if world is None or world.is_read:
+    if world is None or world.has_consumer:
         return world is not None and not fault.changes.keys().isdisjoint(PAGES)
     if world.orders or world.script is not None:
         return False

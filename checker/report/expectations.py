@@ -187,7 +187,9 @@ def search_recorded(records: Sequence[ExpectedSearch]) -> RecordResults:
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
-        ends = dict(track_progress(searches.all(jobs, cores()), [each.kind for each in records]))
+        ends = dict(
+            track_progress(searches.run_all(jobs, cores()), [each.kind for each in records])
+        )
     return _pair_with_reports(dict(enumerate(records)), ends)
 
 

@@ -111,7 +111,7 @@ from checker.model.scopes.scopes import SCOPES
 from checker.model.scopes.parallel_searches import Job, Searches
 jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *map(record_of, ASSUMPTIONS))]
 with Searches() as searches:
-    print(sum(searches.cached(job) is not None for job in jobs))
+    print(sum(searches.cached_report(job) is not None for job in jobs))
     for job in jobs[::12]:
         searches.run_job(job, lambda model: search(model, max_states=1))
 """
@@ -263,7 +263,8 @@ def test_scopes_that_ran_an_edited_function_go_first_when_all_verdicts_are_outda
 from checker.commands.core.check_run import job_of, scopes_named
 from checker.model.scopes.parallel_searches import Searches
 with Searches() as searches:
-    print([(at, it.is_cached) for at, it in searches.all([*map(job_of, scopes_named(NAMES))], 1)])
+    jobs = [*map(job_of, scopes_named(NAMES))]
+    print([(at, it.is_cached) for at, it in searches.run_all(jobs, 1)])
 """.replace("NAMES", repr([REFRESHING, WRITING]))
     text = copy.with_first_line(ROLLING, "record_seal", "end_offset += NOTHING") + "NOTHING = 0"
 
@@ -283,7 +284,7 @@ mapping = parallel_searches.map_in_workers
 parallel_searches.map_in_workers = lambda *given: print("played") or mapping(*given)
 samples = [Sample(REPAIRED.repairs, range({workers}0 + at, {workers}4, 2)) for at in (0, 1)]
 with parallel_searches.Searches() as searches:
-    print(sum(tally.runs for _, tally in searches.all([], {workers}, samples)))
+    print(sum(tally.runs for _, tally in searches.run_all([], {workers}, samples)))
 """
 
     def played():

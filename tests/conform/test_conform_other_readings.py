@@ -92,7 +92,7 @@ def case_of(steps):
 
 def recorded(case, other=None):
     """The lines of a recording in the mode raft, whose last call is made with another function."""
-    header = Recording(path_of("006")).header()
+    header = Recording(path_of("006")).read_header()
     caller, make = machine.CaseCaller(header), machine.do_call
     *first, last = tomllib.loads(case)["steps"]
     for step in first:

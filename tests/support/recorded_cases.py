@@ -20,9 +20,9 @@ def case_expecting(path):
 def expectations(path):
     """What was recorded of each call, as far as it is not as it was shown last."""
     trace = Recording(path)
-    trace.header()
+    trace.read_header()
     states, shown = {}, {"plane": {}, "store": {}}
-    for call in trace.calls():
+    for call in trace.read_calls():
         expected = {"reply": call.reply, "effects": list(call.effects)}
         if call.state is not None:
             now = flat(call.state)

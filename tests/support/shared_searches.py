@@ -29,7 +29,7 @@ def shared_with_commands():
         return next((report_of(name) for name in BUILDS if BUILDS[name] == job.build), None)
 
     with (
-        patch.object(Searches, "cached", cached),
+        patch.object(Searches, "cached_report", cached),
         patch("malachi_model.checker.commands.core.findings.shortest_run", shortest_run),
     ):
         yield

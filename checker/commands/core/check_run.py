@@ -273,7 +273,7 @@ class CheckRun:
         jobs = [job_of(it, is_bounded=not (may_grow or it.name in self.overgrown)) for it in scopes]
         jobs += [record.job for record in records]
         kinds = search_kinds(scopes, records) + ["sample"] * len(samples)
-        with closing(self.searches.all(jobs, self.given["workers"], samples)) as answers:
+        with closing(self.searches.run_all(jobs, self.given["workers"], samples)) as answers:
             yield from output.track_progress(answers, kinds)
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
@@ -523,7 +523,7 @@ class CheckRun:
         if not self.can_use_cache or naming.is_one_run(scope.name):
             return run_search(scope.build())
         job = Job(scope.build)
-        return self.searches.cached(job) or self.searches.run_job(job, run_search)
+        return self.searches.cached_report(job) or self.searches.run_job(job, run_search)
 
     def search_scope(self, scope: Scope, show: Show | None) -> Report:
         """Search one scope, store its extra analyses in `seen`, and return its report.

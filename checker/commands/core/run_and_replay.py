@@ -128,7 +128,7 @@ class CaseRunner:
 def checked_phrase(results: Sequence[CaseResult]) -> str:
     """Return a phrase with the runs' numbers of steps, expectations and successful writes."""
     steps = counted(sum(len(each.taken) for each in results), "step")
-    said = f"{steps}, {counted(sum(each.expectations for each in results), 'expectation')}"
+    said = f"{steps}, {counted(sum(each.expectation_count for each in results), 'expectation')}"
     outcomes = [each.outcome for each in results if each.outcome and each.outcome.writes]
     if not outcomes:
         return said
@@ -189,7 +189,7 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
         yield f"  expected step {result.breaks.step} to break {result.breaks.law}"
     yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
     if result.verdict == "undecided":
-        yield f"  {result.doubt}: add `reply = ...` to the steps that matter"
+        yield f"  {result.why_undecided}: add `reply = ...` to the steps that matter"
 
 
 def indented(text: str) -> Iterator[str]:
@@ -209,7 +209,7 @@ def case_json(path: Path, result: CaseResult) -> dict[str, object]:
         "departures": [asdict(one) for one in result.departures],
         "broken": [asdict(one) for one in result.broken],
         "expected_break": None if breaks is None else {"law": breaks.law, "step": breaks.step},
-        "expectations": result.expectations,
+        "expectations": result.expectation_count,
         "writes": outcome and {"sent": outcome.writes, "succeeded": outcome.succeeded},
         "notes": list(outcome.notes if outcome else ()),
     }

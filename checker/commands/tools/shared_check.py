@@ -268,7 +268,7 @@ class SharedRun(check_run.CheckRun):
         jobs = [*map(check_run.job_of, scopes), *(each.job for each in records)]
         searches: list[ScopeSearch | RecordSearch] = [*map(self.search_of, scopes)]
         searches += [RecordSearch(each.name) for each in records]
-        stored = [self.searches.cached(job) if self.can_use_cache else None for job in jobs]
+        stored = [self.searches.cached_report(job) if self.can_use_cache else None for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)
         left = [at for at, report in enumerate(stored) if report is None]
         batches = group_jobs(jobs, left)

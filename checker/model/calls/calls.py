@@ -82,6 +82,7 @@ class Forwarder:
         return self.effects.policy(name)
 
     def _handler_for(self, kind: Kind) -> Callable[..., Any]:
+        """Return the replacement for this kind of request, or else the method of `effects`."""
         return self._functions.get(kind) or getattr(self.effects, kind)
 
 
@@ -158,14 +159,14 @@ class Call:
 
     def run(self, front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Make the call, and return the new frontend and the reply."""
-        return self.sort(front, self.answer(front, args, effects))
+        return self.split_result(front, self.answer(front, args, effects))
 
     def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
-        """Call the reference function, and return its raw result."""
+        """Call the reference function; return its result, not split into frontend and reply."""
         known, given = {**self.later, **args} if self.later else args, {}
         for name, told in self._message_names:
             given[name] = known[told]
-        for name, kind in self.reached:
+        for name, kind in self.callbacks:
             given[name] = getattr(effects, kind)
         return self.function(front, **given)
 
@@ -178,21 +179,21 @@ class Call:
         callback: that for the call's first kind of request. The other callbacks, and the arguments
         added after the first release, are already bound to the original function.
         """
-        reached = {name: getattr(effects, kind) for name, kind in self.reached}
+        reached = {name: getattr(effects, kind) for name, kind in self.callbacks}
         rest = {
             name: args.get(told, self.later[told])
             for name, told in self._message_names
             if told in self.later
         }
         told = [(name, told) for name, told in self._message_names if told not in self.later]
-        own = [name for name, kind in self.reached if kind in self.effects[:1]]
+        own = [name for name, kind in self.callbacks if kind in self.effects[:1]]
         names = [*(name for name, _ in told), *own]
 
-        def original(seen: Frontend, *given: object) -> Any:  # noqa: ANN401 # of any call
+        def call_original(seen: Frontend, *given: object) -> Any:  # noqa: ANN401 # of any call
             return self.function(seen, **reached | rest | dict(zip(names, given, strict=True)))
 
         given = [*(args[each] for _, each in told), *(reached[name] for name in own)]
-        return self.sort(front, other(original, front, *given))
+        return self.split_result(front, other(call_original, front, *given))
 
     @cached_property
     def _parameters(self) -> tuple[str, ...]:
@@ -212,12 +213,12 @@ class Call:
         )
 
     @cached_property
-    def reached(self) -> tuple[tuple[str, Kind], ...]:
+    def callbacks(self) -> tuple[tuple[str, Kind], ...]:
         """The pairs of a callback parameter, such as `read_fun`, and its kind of request."""
         return tuple((each, EFFECTS[each]) for each in self._parameters if each in EFFECTS)
 
     @cached_property
-    def sort(self) -> Callable[[Frontend, Any], Answered]:
+    def split_result(self) -> Callable[[Frontend, Any], Answered]:
         """A function that splits the call's raw result into the new frontend and the reply."""
         answered = self._type_hints["return"]
         if self.is_query:
@@ -232,7 +233,7 @@ class Call:
         return lambda _, found: (found[1], found[0])
 
     @cached_property
-    def unsort(self) -> Callable[[Frontend, Any], Any]:
+    def join_result(self) -> Callable[[Frontend, Any], Any]:
         """A function that joins a frontend and a reply into the call's raw result."""
         answered = self._type_hints["return"]
         if self.is_query:

@@ -197,7 +197,7 @@ class Injected:
     authority: View | None = None
     """The control plane's state after the command, if it is known from outside; else None."""
 
-    def hits(self, number: int, tag: str) -> bool:
+    def applies_to(self, number: int, tag: str) -> bool:
         """Return whether the fault applies to the request with this index and command tag."""
         return self.at in {None, number} and self.tag in {None, tag}
 
@@ -209,14 +209,14 @@ class FaultSchedule:
         self._faults = faults
         self._counts: dict[Kind, int] = {}
 
-    def next(self, kind: Kind, effect: Effect) -> Injected | None:
+    def next_fault(self, kind: Kind, effect: Effect) -> Injected | None:
         """Count one more request of this kind, and return the fault to inject into it, or None."""
         if not self._faults:
             return None
         number = self._counts.get(kind, 0)
         self._counts[kind] = number + 1
         tag = effect.command.tag if isinstance(effect, CommandEffect) else ""
-        hit = (each for each in self._faults if each.kind == kind and each.hits(number, tag))
+        hit = (each for each in self._faults if each.kind == kind and each.applies_to(number, tag))
         return next(hit, None)
 
 
@@ -262,10 +262,7 @@ def new_backend(
     tokens: Iterable[tuple[VnodeId, int]] | None = None,
     policies: Map[PolicyName, TopicPolicy] = Map(),
 ) -> Backend:
-    """Return an empty control plane and empty stores.
-
-    A single vnode owns everything, unless `tokens` lists vnodes.
-    """
+    """Return an empty control plane and stores, with the vnodes of `tokens` or else only one."""
     view = vnodes.single() if tokens is None else vnodes.sharded(tokens)
     return Backend(mode, view, policies=policies)
 
@@ -273,10 +270,7 @@ def new_backend(
 def with_plane_history(
     world: Backend, view: View, commands: Iterable[tuple[Command, Millis | None]]
 ) -> Backend:
-    """Return the simulated environment with `view` as the state of its control plane.
-
-    `commands` are the commands that produced that state.
-    """
+    """Return the environment with `view` as its control plane, built by `commands`."""
     told = None
     for command, now in commands:
         told = CommandLink(told, command, now)
@@ -295,10 +289,7 @@ class Performed(NamedTuple):
 def perform_request(
     world: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
 ) -> Performed:
-    """Apply a frontend's request to the control plane or a store, and return the result.
-
-    `fault`, if given, overrides the answer.
-    """
+    """Apply a request to the control plane or a store; `fault`, if any, overrides the answer."""
     match effect:
         case CommandEffect(command):
             if fault is None:
@@ -340,7 +331,7 @@ def view_after_reply(
 
 
 def _submit_command(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
-    """Run a frontend's command as the mode requires; return the new state, answer and view."""
+    """Apply a command to the view and, unless the mode is `memory`, to the control plane."""
     if world.repairs:
         return _submit_repaired(world, command, view, now)
     match world.mode:
@@ -358,7 +349,7 @@ def _submit_command(world: Backend, command: Command, view: View, now: Millis | 
 
 
 def _submit_repaired(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
-    """Run a frontend's command on a control plane that has repairs, as the mode requires."""
+    """Like `_submit_command`, but decide the command with the repairs of `world`."""
     own, reply = _apply_to_view(world, view, command, now)
     if world.mode == "memory":
         return Performed(world, CommandAnswer(reply, "apply"), own)
@@ -434,7 +425,7 @@ def _append_batch(world: Backend, effect: ReplicateEffect, fault: Injected | Non
 
 
 def with_log(world: Backend, segment_id: SegmentId, log: Log) -> Backend:
-    """Return the simulated environment with a segment's log replaced.
+    """Return the environment with a segment's log replaced, and its followers caught up.
 
     If the replicas are tracked separately, this is the primary's log. A follower then catches up if
     it is not fenced and holds a prefix of that log.
@@ -463,10 +454,7 @@ def append_to_log(
     *,
     is_forced: bool = False,
 ) -> tuple[Backend, ReplicateReply]:
-    """Append a batch to a segment's log; return the new environment and the store's reply.
-
-    A fenced log refuses the batch, unless `is_forced` is set.
-    """
+    """Append a batch unless fenced and not `is_forced`; return the environment and reply."""
     log = world.logs.get(segment_id) or Log(base)
     if is_forced:
         longer = store.append_past_latch(log, records)
@@ -535,7 +523,7 @@ def fence_replica(
 def change_replica(
     world: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
 ) -> Backend:
-    """Return the environment with one broker's copy cut to a count, or given new records."""
+    """Return the environment with a broker's copy cut to `records` records, or set to them."""
     start = start_of(world, segment_id)
     held = copies_of(world, segment_id, (broker,), start)
     log = held.get(broker, Log(start))
@@ -646,8 +634,8 @@ class Environment:
         return self.world.policies.get(name)
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
-        """Carry out a request with any fault injected for it, and record it with its answer."""
-        fault = self._script.next(kind, effect)
+        """Perform a request, with any fault due for it; update `world` and `exchanges`."""
+        fault = self._script.next_fault(kind, effect)
         settled = perform_request(self.world, effect, fault, view, self.now)
         self.world = settled.world
         answer = self.answer_for_caller(kind, effect, settled.answer)

@@ -78,7 +78,7 @@ class Recorder(_Base):
         self.events[-1].args.update(known)  # type: ignore[attr-defined] # this class made the dict
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
-        """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
+        """[RFR-3] Install a snapshot of the control plane, and record a `refresh` event."""
         effects = Callbacks({"command": tell[0]} if tell else {})
         after = self.rules.install(front, read, *([effects.command] if tell else []))
         args = {"read": PendingRead(read) if isinstance(read, View) else read}
@@ -86,13 +86,13 @@ class Recorder(_Base):
         return after
 
     def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
-        """[PRD-31] Let the frontend adopt the offsets that a primary assigned to a batch."""
+        """[PRD-31] Run `Rules.adopt_answer`, and record it as an `adopt_offsets` event."""
         after, is_acknowledged = self.rules.adopt_answer(front, sent, last)
         args = {"range": sent.range_id, "segment": sent.segment_id, "last": last}
         return self.add("adopt_offsets", args, front, after), is_acknowledged
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
-        """[RNG-14] Split one parent range, or merge two."""
+        """[RNG-14] Split one parent range or merge two, and record the call as an event."""
         effects = Callbacks({"command": tell})
         after, reply = self.rules.reshape(front, parents, effects.command)
         call = CALLS["split_range" if len(parents) == 1 else "merge_ranges"]
@@ -101,7 +101,7 @@ class Recorder(_Base):
         return after, reply
 
     def restart(self, front: Frontend, view: View) -> Frontend:
-        """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
+        """[RFR-28] Return the frontend restarted with `view`, and record a `restart` event."""
         return self.add("restart", {}, front, self.rules.restart(front, view))
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
@@ -127,10 +127,10 @@ def _recording_method(call: Call, rule: str) -> Callable[..., Any]:
 
     The method takes the same arguments as the reference's function.
     """
-    names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
-    name, sort = call.name, call.sort
+    names, kinds = tuple(call.arguments), [kind for _, kind in call.callbacks]
+    name, sort = call.name, call.split_result
 
-    def method(self: Recorder, front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+    def call_and_record(self: Recorder, front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args, function = dict(zip(names, given)), getattr(self.rules, rule)  # noqa: B905 # hot
         if kinds:
             served = dict(zip(kinds, given[len(names) :]))  # noqa: B905 # the last is optional
@@ -143,7 +143,7 @@ def _recording_method(call: Call, rule: str) -> Callable[..., Any]:
         self.events.append(Event(self.name, name, args, made, reply, front, after))
         return answer
 
-    return method
+    return call_and_record
 
 
 for _name, _rule in RULE_OF.items():

@@ -60,7 +60,7 @@ class Callbacks:
         self._functions = functions
         self.made: list[EffectDone] = []
 
-    def has(self, kind: Kind) -> bool:
+    def has_callback(self, kind: Kind) -> bool:
         """Return whether a callback was given for this kind of request."""
         return kind in self._functions
 
@@ -81,6 +81,7 @@ class Callbacks:
         return self._call_and_log("policy", asked)
 
     def _call_and_log(self, kind: Kind, asked: tuple[object, ...]) -> object:
+        """Return the callback's answer to a request, and append both to `made`."""
         function: Function = self._functions.get(kind, no_policy)
         answer = function(*asked)
         self.made.append(EffectDone(kind, asked, answer))
@@ -98,9 +99,9 @@ def run_call(
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
     given = [args[name] for name in made.arguments if name in args]
-    for _, kind in made.reached:
+    for _, kind in made.callbacks:
         given.append(getattr(effects, kind))
-    return made.sort(front, getattr(rules, RULE_OF[made.name])(front, *given))
+    return made.split_result(front, getattr(rules, RULE_OF[made.name])(front, *given))
 
 
 def call_as_event(
@@ -125,36 +126,33 @@ def intercept_calls(rules: Rules, make: Make) -> Rules:
 
 
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Return a copy of `rules` in which each frontend call passes its `Event` to `listener`.
+    """Return `rules` with each frontend call passing its `Event`, unnamed, to `listener`."""
 
-    The rules do not know which frontend is called, so the events do not name it.
-    """
-
-    def make_unobserved(
+    def run_unobserved(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks
     ) -> Answered:
         return run_call(rules, made, front, args, effects)
 
-    def make_and_notify(
+    def run_and_notify(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks
     ) -> Answered:
-        event = call_as_event(make_unobserved, "", made, front, args, effects)
+        event = call_as_event(run_unobserved, "", made, front, args, effects)
         listener(event)
         return event.after, event.reply
 
-    return intercept_calls(rules, make_and_notify)
+    return intercept_calls(rules, run_and_notify)
 
 
 def _forwarding_rule(made: Call, make: Make) -> Function:
     """Return a replacement for a call's reference function, which forwards to `make`."""
-    names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Callbacks({})
+    names, kinds, none = tuple(made.arguments), [kind for _, kind in made.callbacks], Callbacks({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
-    def forward(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+    def forward_to_make(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])
         effects = Callbacks(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
-        return made.unsort(*make(made, front, args, effects))
+        return made.join_result(*make(made, front, args, effects))
 
-    return forward
+    return forward_to_make

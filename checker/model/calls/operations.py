@@ -127,10 +127,7 @@ def group_by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, .
 
 
 def heal_runner(name: str) -> GroupsRun:
-    """Return a function that runs the named heal call on groups of commands, in the given order.
-
-    Each group holds the commands for one segment.
-    """
+    """Return a function that runs the heal call `name` on groups of commands, in their order."""
 
     def run(front: Frontend, groups: Iterable[tuple[Command, ...]], effects: Effects) -> Answered:
         commands = tuple(each for group in groups for each in group)
@@ -208,13 +205,10 @@ class Operation:
 
 
 def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operation:
-    """Return the `Operation` that runs, encodes and decodes a call in the conformance protocol.
-
-    `other`, if given, is a defect that replaces the call's function.
-    """
+    """Return a call's `Operation`; a defect `other`, if given, replaces the call's function."""
     views = [name for name, kind in call.arguments.items() if kind is View]
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run_call(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         if views:
             args = {**args, **{name: as_view(args[name]) for name in views}}
         if other is None:
@@ -226,7 +220,7 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
     return Operation(
         call.name,
         call.profile,
-        run,
+        run_call,
         codec_of(call.reply),
         {name: view if name in views else codec_of(kind) for name, kind in call.arguments.items()},
         call.effects,
@@ -247,11 +241,11 @@ def operation_with(name: str, other: Callable[..., Any]) -> Operation:
     """Return the named operation with `other`, such as a defect, in place of its function."""
     made = operation_of(CALLS[ALIKE.get(name, name)], other).run
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run_replaced(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         after, reply = made(front, args, effects)
         return after, Ok() if name in ALIKE else reply
 
-    return replace(OPERATIONS[name], run=run, grouped=None)
+    return replace(OPERATIONS[name], run=run_replaced, grouped=None)
 
 
 def operations_of(rules: Rules) -> Mapping[str, Operation]:
@@ -279,22 +273,24 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
     if not changes:
         return operation
     call = CALLS[ALIKE.get(operation.name, operation.name)]
-    names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
+    names, kinds = tuple(call.arguments), [kind for _, kind in call.callbacks]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call through all its wrappers."""
 
-        def inner(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
+        def run_original(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
             """Run the original call, with the arguments and effects that the wrappers pass on."""
             passed = Forwarder(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
-            return call.unsort(*operation.run(seen, dict(zip(names, given, strict=False)), passed))
+            return call.join_result(
+                *operation.run(seen, dict(zip(names, given, strict=False)), passed)
+            )
 
-        function: Function = inner
+        function: Function = run_original
         for change in changes:
             function = partial(change, function)
         given = [as_view(args[name]) if name == "view" else args[name] for name in names]
         found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
-        after, reply = call.sort(front, found)
+        after, reply = call.split_result(front, found)
         return after, Ok() if operation.name in ALIKE else as_transmitted(reply)
 
     return replace(operation, run=run)

@@ -59,7 +59,7 @@ def as_text(term: Term) -> str:
     return term if isinstance(term, str) else json.dumps(term, sort_keys=True)
 
 
-def as_term(said: str) -> Term:
+def parse_if_json(said: str) -> Term:
     """Parse a string that holds a JSON list or object; return any other string unchanged."""
     try:
         found: Term = json.loads(said) if said[:1] in {"[", "{"} else said
@@ -82,9 +82,9 @@ def write_reply(one: object) -> Term:  # noqa: PLR0911 # one case for each kind 
         case replies.Eof():
             return "eof"
         case replies.Unexpected(said):
-            return as_term(said)
+            return parse_if_json(said)
         case replies.Failed(reason):
-            return {"error": as_term(reason)}
+            return {"error": parse_if_json(reason)}
         case replies.InvalidArgument():
             return {"raise": "FunctionClauseError"}
         case replies.Created((only_one,)):
@@ -213,7 +213,7 @@ Arguments = Mapping[str, Argument]
 
 
 def arguments_of(function: Callable[..., Any], first: int = 1) -> Arguments:
-    """Describe a function's parameters from index `first` on. Those with a default are optional."""
+    """Return the recorded name, codec and default of each parameter from index `first` on."""
     types, taken = get_type_hints(function), list(signature(function).parameters.values())[first:]
     return {
         each.name: Argument(

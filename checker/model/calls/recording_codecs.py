@@ -259,10 +259,7 @@ def _fixed_list_codec(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any
 
 
 def _pairs_codec(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
-    """Return the codec that writes a map keyed by ids as a sorted list of pairs.
-
-    If a key occurs twice, the last pair wins.
-    """
+    """Return the codec of a map as a sorted list of pairs; of repeated keys, the last wins."""
 
     def decode(term: Term, name: str) -> object:
         pairs = [items(pair, name, 2) for pair in items(term, name)]
@@ -436,13 +433,13 @@ def _fence_answer_codec() -> Codec[FenceAnswer]:
 
 
 def _decode_authority(term: Term, name: str) -> Term:
-    """Return the string `"authority"`, or raise MalformedError for any other value."""
+    """Return `term` if it is the string `"authority"`; else raise MalformedError."""
     if term != AUTHORITY:
         raise wrong_value(name, f'"{AUTHORITY}"', term)
     return term
 
 
-def unchanged(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
+def encode_as_is(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
     """Return the value unchanged: the encoder for integers, strings and booleans."""
     found: Term = value
     return found
@@ -542,15 +539,15 @@ LISTED = {
     "committed_offsets": ("committed", "Group, topic, and what the group committed."),
 }
 """Maps each JSON key of a recorded control plane to its field's name and a description."""
-NATURAL: Codec[Any] = Codec(unchanged, count, COUNT, inline="{}")
+NATURAL: Codec[Any] = Codec(encode_as_is, count, COUNT, inline="{}")
 OWN: dict[Any, Callable[[], Codec[Any]]] = {
-    int: lambda: Codec(unchanged, whole, WHOLE, inline="{}"),
-    str: lambda: Codec(unchanged, text, WORD, inline="{}"),
-    bool: lambda: Codec(unchanged, as_boolean, FLAG, inline="{}"),
+    int: lambda: Codec(encode_as_is, whole, WHOLE, inline="{}"),
+    str: lambda: Codec(encode_as_is, text, WORD, inline="{}"),
+    bool: lambda: Codec(encode_as_is, as_boolean, FLAG, inline="{}"),
     bytes: lambda: Codec(bytes.decode, lambda term, name: text(term, name).encode(), WORD),
-    Any: lambda: Codec(unchanged, lambda term, _: term, {}),
+    Any: lambda: Codec(encode_as_is, lambda term, _: term, {}),
     Literal["hard", "soft"]: lambda: codec_for(str),
-    Literal["authority"]: lambda: Codec(unchanged, _decode_authority, {"const": AUTHORITY}),
+    Literal["authority"]: lambda: Codec(encode_as_is, _decode_authority, {"const": AUTHORITY}),
     State: lambda: Codec(
         lambda value: value.value, _decode_state_enum, {"enum": ["active", "sealed"]}
     ),

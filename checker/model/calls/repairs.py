@@ -41,10 +41,7 @@ class Repair:
 
 
 def ignoring_original(function: Function) -> Function:
-    """Wrap `function` so that it replaces a rule completely, without calling the original.
-
-    Every replacement is passed the original rule as its first argument; the wrapper drops it.
-    """
+    """Wrap `function` to drop its first argument, the original rule that it replaces."""
 
     @wraps(function)
     def replacement(_documented: object, *given: object) -> object:
@@ -54,17 +51,14 @@ def ignoring_original(function: Function) -> Function:
 
 
 def _bind_command_index(place: int, function: Function) -> Function:
-    """Return a repair's function with its first argument bound to `place`.
-
-    `place` is the index of `command_fun` among the arguments of the repaired call.
-    """
+    """Bind a repair's first argument to `place`, the index of the call's `command_fun`."""
     return wraps(function)(partial(function, place))
 
 
 def _repaired_install(
     install: Function, front: Frontend, read: View | PendingRead, *tell: object
 ) -> object:
-    """Install a snapshot, but keep each topic that a reply has updated since it was read.
+    """Install a snapshot, except for topics that the frontend has updated since the read.
 
     Like the original rule, this accepts a plain `View` as well as a `PendingRead`.
     """
@@ -270,8 +264,8 @@ def rules_with(names: frozenset[str]) -> Rules:
     return add_repairs(RAFT, names)
 
 
-def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
-    """Return the repairs that a file's header names and those they need; raise MalformedError."""
+def repairs_in_header(header: Mapping[str, Term]) -> frozenset[str]:
+    """Return the repairs that a header names or implies; raise MalformedError if one is unknown."""
     names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
     try:
         return frozenset(with_dependencies(names))
@@ -280,10 +274,7 @@ def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
 
 
 def with_dependencies(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the named repairs and all that they depend on, in the order of `REPAIRS`.
-
-    Raises DataFileError for an unknown name.
-    """
+    """Return the named repairs and all they need, in order; raise DataFileError if unknown."""
     found, left = set[str](), list(names)
     while left:
         name = left.pop()

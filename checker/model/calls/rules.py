@@ -104,7 +104,7 @@ or repair.
 """
 
 
-def command(view: View, request: Command) -> tuple[View, CommandReply]:
+def command_in_authoritative(view: View, request: Command) -> tuple[View, CommandReply]:
     """[RNG-42] Apply a command at the control plane, in the mode `authoritative`."""
     return vnodes.command(view, request, NOW)
 
@@ -114,7 +114,7 @@ def command_in_raft(view: View, request: Command) -> tuple[View, CommandReply]:
     return commanding.raft_reply(view, request, NOW)
 
 
-def bring(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
+def newest_view(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
     """[RNG-42] Return a frontend's view after a command's reply, in the mode `authoritative`.
 
     It is the control plane's newest state.
@@ -132,7 +132,7 @@ def view_with_own_command(
     return commanding.raft_view(held, request, NOW)
 
 
-def serve(
+def serve_own_copy(
     held: Copies, _replica_set: tuple[Broker, ...], broker: Broker, offset: Offset, at_most: Count
 ) -> ReadReply:
     """[RDG-35] Answer a read from the broker's own copy."""
@@ -149,8 +149,8 @@ def expire_anything(_front: Frontend, _segment_id: SegmentId) -> bool:
     return True
 
 
-def expirable(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
-    """[HEA-22] Return which of a range's sealed segments may expire next: the oldest."""
+def oldest_sealed(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
+    """[HEA-22] Return the oldest sealed segment as a tuple: only that one may expire next."""
     return sealed[:1]
 
 
@@ -163,12 +163,12 @@ def own_view_metadata(front: Frontend, _newest: View) -> Metadata:
     return ranges.metadata(front)
 
 
-def visible(log: Log, _acknowledged: Offset) -> Log:
+def whole_log(log: Log, _acknowledged: Offset) -> Log:
     """[RDG-35] Return the readable part of a log: all of it, acknowledged or not."""
     return log
 
 
-def remake(view: View, bits: int) -> View:
+def recreate_topic(view: View, bits: int) -> View:
     """[RNG-8] Delete the only topic and create it again, so that its range ids restart."""
     (topic,) = vnodes.merged(view).topics
     gone, _ = vnodes.command(view, DeleteTopic(topic), NOW)
@@ -402,16 +402,16 @@ class Rules(Calls):
         coordinating.retention_expired
     )
     may_expire: Callable[[Frontend, SegmentId], bool] = expire_anything
-    expirable: Callable[[tuple[SegmentId, ...]], tuple[SegmentId, ...]] = expirable
+    expirable: Callable[[tuple[SegmentId, ...]], tuple[SegmentId, ...]] = oldest_sealed
     may_remove_copies: Callable[[bool], bool] = calling.may_remove_copies
     is_removal_repeated: Callable[[CommandReply], bool] = calling.is_removal_repeated
     orphans: Callable[[Metadata, Iterable[SegmentId]], tuple[SegmentId, ...]] = calling.orphans
     sweepable: Callable[..., tuple[SegmentId, ...]] = repairs.sweepable
 
     # The control plane
-    command: Callable[[View, Command], tuple[View, CommandReply]] = command
-    bring: Callable[[View, View, Command, CommandReply], View] = bring
-    remake: Callable[[View, int], View] = remake
+    command: Callable[[View, Command], tuple[View, CommandReply]] = command_in_authoritative
+    bring: Callable[[View, View, Command, CommandReply], View] = newest_view
+    remake: Callable[[View, int], View] = recreate_topic
     is_raft: bool = False
     """Whether the control plane is in the mode `raft`.
 
@@ -427,8 +427,8 @@ class Rules(Calls):
     is_quorum: Callable[[int, tuple[Broker, ...]], bool] = store.is_quorum
     fence: Callable[[Log], tuple[Log, Offset, ByteSize]] = store.fence
     probe: Callable[[Log | None], tuple[Log, Offset, ByteSize] | None] = store.probe
-    serve: Callable[[Copies, tuple[Broker, ...], Broker, Offset, Count], ReadReply] = serve
-    visible: Callable[[Log, Offset], Log] = visible
+    serve: Callable[[Copies, tuple[Broker, ...], Broker, Offset, Count], ReadReply] = serve_own_copy
+    visible: Callable[[Log, Offset], Log] = whole_log
     cut: Callable[[Log, Offset], Log] = store.cut
     remove: Callable[[Log | None], Log | None] = store.remove
     remove_copies: Callable[[Any], Any] = delete_with_latch
@@ -526,15 +526,15 @@ def wrap_rule(change: Function, original: Function | None) -> Function:
     """Return a function that calls `change` with `original` followed by its own arguments."""
 
     @wraps(change)
-    def wrapped(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
+    def call_change(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
         return change(original, *given)
 
-    return wrapped
+    return call_change
 
 
 def in_raft_mode(rules: Rules) -> Rules:
     """Return the same rules in the mode `raft`."""
-    decide = command_in_raft if rules.command is command else rules.command
+    decide = command_in_raft if rules.command is command_in_authoritative else rules.command
     return replace(rules, command=decide, bring=view_with_own_command, is_raft=True)
 
 

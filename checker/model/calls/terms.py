@@ -160,7 +160,7 @@ def max_value_count(line: bytes) -> int:
     return line.count(b",") + line.count(b"[") + line.count(b"{")
 
 
-def excerpt(line: bytes) -> str:
+def line_excerpt(line: bytes) -> str:
     """Return the first `EXCERPT` bytes of a line, escaped so that they are safe to print."""
     text = line[:EXCERPT].decode(errors="replace").rstrip("\r\n")
     return printable(text) + ("..." if len(line) > EXCERPT else "")

@@ -32,7 +32,7 @@ SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_
 def keep_view_if_refused(
     bring: Function, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """Return a frontend's view after a command's reply, as today's Malachi updates it.
+    """Return `held` if a commit or a replica replacement is refused; else the rule's view.
 
     A refused offset commit or replica replacement leaves the view unchanged. For any other reply,
     the original rule `bring` decides.

@@ -39,10 +39,7 @@ def call_source(make: str, fields: Iterable[tuple[str, str]]) -> str:
 
 @cache
 def _compile_expression(source: str) -> CodeType:
-    """Compile a Python expression, with caching.
-
-    The same sources recur, because codecs are built again for every defect and remedy.
-    """
+    """Compile an expression, cached because each defect and remedy builds the codecs again."""
     return compile(source, "<string>", "eval")
 
 
@@ -101,7 +98,7 @@ def memoize(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Va
     """
     found: dict[int, tuple[Value, Form]] = {}
 
-    def cached(value: Value) -> Form:
+    def call_cached(value: Value) -> Form:
         known = found.get(id(value))
         if known is not None:
             return known[1]
@@ -111,7 +108,7 @@ def memoize(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Va
         found[id(value)] = value, result
         return result
 
-    return cached
+    return call_cached
 
 
 def cached_by_identity(codec: Codec[Value]) -> Codec[Value]:
@@ -160,11 +157,11 @@ def cached_reader(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value
     `values` maps the `id` of such an object to the value that it encodes.
     """
 
-    def read(term: Term, path: str) -> Value:
+    def decode_cached(term: Term, path: str) -> Value:
         known = values.get(id(term))
         return decode(term, path) if known is None else known[0]
 
-    return read
+    return decode_cached
 
 
 def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
@@ -283,7 +280,7 @@ def list_of(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
     )
 
 
-def tagged_list(term: Term, key: str, path: str) -> list[Term]:
+def unwrap_list(term: Term, key: str, path: str) -> list[Term]:
     """Return the list in an object whose only key is `key`; else raise MalformedError."""
     if not isinstance(term, dict) or term.keys() != {key}:
         raise wrong_value(path, f'an object with the one key "{key}"', term)
@@ -310,7 +307,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
         return {"#tup": [write(part) for write, part in zip(encodes, parts, strict=True)]}
 
     def decode(term: Term, path: str) -> Value:
-        parts = tagged_list(term, "#tup", path)
+        parts = unwrap_list(term, "#tup", path)
         if len(parts) != len(decodes):
             raise wrong_value(path, f"a tuple of {len(decodes)}", term)
         return make(*[read(part, path) for read, part in zip(decodes, parts, strict=True)])
@@ -325,10 +322,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
 
 
 def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
-    """Return the codec of a map, written as `{"#map": [[key, value], ...]}`.
-
-    Pairs are read in any order, and written in ascending order.
-    """
+    """Return the codec of `{"#map": [[key, value], ...]}`, written sorted, read in any order."""
     encode_key, decode_key = keys.encode, keys.decode
     encode_value, decode_value = values.encode, values.decode
 
@@ -338,7 +332,7 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
 
     def decode(term: Term, path: str) -> Map[Key, Entry]:
         found: dict[Key, Entry] = {}
-        pairs = tagged_list(term, "#map", path)
+        pairs = unwrap_list(term, "#map", path)
         for pair in pairs:
             first, second = items(pair, path, 2)
             key = decode_key(first, path)
@@ -360,14 +354,11 @@ def key_text(key: object) -> str:
 
 
 def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
-    """Return the codec of a set, written as `{"#set": [...]}`.
-
-    Elements are read in any order, and written in ascending order.
-    """
+    """Return the codec of a set as `{"#set": [...]}`, written sorted and read in any order."""
     encode, decode = codec.encode, codec.decode
 
     def decode_set(term: Term, path: str) -> frozenset[Value]:
-        some = tagged_list(term, "#set", path)
+        some = unwrap_list(term, "#set", path)
         found = frozenset(decode(each, path) for each in some)
         if len(found) != len(some):
             raise MalformedError(f"{path} holds a value twice")

@@ -189,7 +189,7 @@ def _extended_codec(kind: type, subclass: type) -> Codec[Any]:
 
 
 def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
-    """Return the codec of a reply that may be an error, or of an optional; else raise TypeError."""
+    """Return the codec of a union with a refusal or with None; raise TypeError for any other."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = whole_value_case(

@@ -194,10 +194,7 @@ def effect_clause(call: CallLine, path: str) -> str:
 
 
 def control_plane_clause(call: CallLine) -> str:
-    """Return the clause to report if the control plane's state is wrong after a call.
-
-    It is the clause of the command that the call sent.
-    """
+    """Return the clause of the command that a call sent, to report a wrong control plane."""
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [command_tag(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")

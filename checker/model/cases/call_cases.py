@@ -23,7 +23,7 @@ from malachi_model.checker.model.cases.case_judge import CaseJudge, checked_inva
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
 from malachi_model.checker.model.cases.recordings import CallLine, Preamble
-from malachi_model.checker.model.cases.replaying import abridged
+from malachi_model.checker.model.cases.replaying import abridged_json
 from malachi_model.checker.model.cases.request_faults import decode_answers
 from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
 from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
@@ -154,7 +154,7 @@ class SavedMessages:
         self.kept: dict[str, list[SavedMessage]] = {}
 
     def save(self, name: str, made: MadeCall) -> None:
-        """Save the batches or fences that a call returned, for later steps to deliver by name."""
+        """Save under `name` the batches or fences in a call's reply, if it has any."""
         match made.reply:
             case Planned(_, dispatches):
                 bodies: Sequence[Dispatch | Roll] = dispatches
@@ -184,10 +184,7 @@ class SavedMessages:
         return self.deliver_answer(message, step)
 
     def wrong_stage_text(self, step: MessageStep, message: SavedMessage) -> str:
-        """Return the error text for a step that comes too early or too late for its message.
-
-        The error lists the steps that are possible instead.
-        """
+        """Return the error for a step too early or late for its message, with the valid steps."""
         can = [
             f"{verb} = {toml_value(name)}" + (f", item = {item}" if item else "")
             for name, several in self.kept.items()
@@ -221,23 +218,23 @@ class SavedMessages:
             running.world, end, size = fence_replica(
                 running.world, segment_id, body.primary, body.start_offset
             )
-            made = self.caller.note(message.frontend, "store_fence", args, Latch(end, size))
+            made = self.caller.outside_call(message.frontend, "store_fence", args, Latch(end, size))
             return replace(made, args={**args, "broker": body.primary})
         if any(each.kind != "replicate" for each in faults):
             raise MalformedError("a step that delivers a batch accepts only answers.replicate")
         args = {"segment": segment_id, "base_offset": body.base_offset, "records": body.records}
         if not faults and not is_apart:
             return self.caller.call_with(message.frontend, "store_append", args)
-        fault = next((one for one in faults if one.hits(0, "")), None)
+        fault = next((one for one in faults if one.applies_to(0, "")), None)
         settled = environment.perform_request(
             running.world, as_effect(body), fault, running.world.authority, None
         )
         running.world = settled.world
         self.caller.unrecorded = "a batch is answered otherwise than its one log would answer"
-        return self.caller.note(message.frontend, "store_append", args, settled.answer)
+        return self.caller.outside_call(message.frontend, "store_append", args, settled.answer)
 
     def deliver_answer(self, message: SavedMessage, step: MessageStep) -> MadeCall | None:
-        """Give the store's answer to the sender; return the call made, or None for a failure."""
+        """Give the store's answer to the sender and return that call; None if the store failed."""
         body, faults = message.body, decode_answers(step.answers)
         names: dict[str, Any] = {"range": body.range_id, "segment": body.segment_id}
         match message.answer:
@@ -263,10 +260,7 @@ ERRORS = (
 
 
 def run_call_case(case: case_types.CallCase) -> CaseResult:
-    """Run a case whose steps are calls, check the invariants after each, and return the result.
-
-    Raises MalformedError for a call that cannot be made.
-    """
+    """Run a case of calls, checking the invariants after each; raise MalformedError if invalid."""
     return begun(case, keeps_states=False).result()
 
 
@@ -299,20 +293,20 @@ class CallCaseRun:
     def result(self) -> CaseResult:
         """Run all steps, and return the result of the case."""
         for number, step in enumerate(self.case.steps, 1):
-            self.play(number, step)
+            self.run_and_check(number, step)
         found = tuple(self.taken), tuple(self.departures), self.broken
         return CaseResult(self.case, *found, summarize_writes(self.caller.machine, self.writes))
 
-    def play(self, number: int, step: AnyStep) -> MadeCall | None:
+    def run_and_check(self, number: int, step: AnyStep) -> MadeCall | None:
         """Run step `number`, record its changes, mismatches and violations; return its call."""
-        shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
+        shown, logs = self.encoded_state(has_store=False), self.caller.machine.world.logs
         try:
-            self.judge.begin(self.caller_of(step))
+            self.judge.begin_step(self.caller_of(step))
             made = self.run_step(step)
-            self.compare(number, step, made)
+            self.record_mismatches(number, step, made)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
-        of_calls = differences("", shown, self.shown(has_store=False))
+        of_calls = differences("", shown, self.encoded_state(has_store=False))
         changed = (*of_calls, *store_differences(logs, self.caller.machine.world.logs))
         said = tuple(
             f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
@@ -322,7 +316,9 @@ class CallCaseRun:
             self.states.append(self.state())
         if made is not None:
             self.writes += writes_in(number, made)
-            self.broken += self.judge.end(number, made, is_planned=uses_earlier_message(step))
+            self.broken += self.judge.check_step(
+                number, made, is_planned=uses_earlier_message(step)
+            )
         return made
 
     def caller_of(self, step: AnyStep) -> str:
@@ -386,7 +382,9 @@ class CallCaseRun:
             left = form.decode(holds, "holds")
             running.world = change_replica(running.world, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
-        return self.caller.note(step.replica, "replica", {"segment": segment_id}, reply, terms)
+        return self.caller.outside_call(
+            step.replica, "replica", {"segment": segment_id}, reply, terms
+        )
 
     def resolve_references(self, term: Term) -> Term:
         """Return an argument with each reference to a saved reply replaced by its value."""
@@ -412,12 +410,12 @@ class CallCaseRun:
         fronts: dict[str, object] = {name: machine.frontends.get(name) for name in self.names}
         return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
 
-    def shown(self, *, has_store: bool = True) -> dict[str, Term]:
+    def encoded_state(self, *, has_store: bool = True) -> dict[str, Term]:
         """Return the encoded frontends, control plane and, if `has_store`, store, by name."""
         machine = self.caller.machine
         by_name = sorted(machine.frontends.items())
         fronts: dict[str, Term] = {name: STATE.encode(front) for name, front in by_name}
-        _, fronts["plane"], fronts["store"] = machine.shown("", has_store=has_store)
+        _, fronts["plane"], fronts["store"] = machine.encoded_state("", has_store=has_store)
         return fronts
 
     def describe_step(self, step: AnyStep, made: MadeCall | None) -> str:
@@ -431,7 +429,7 @@ class CallCaseRun:
         said = f"{made.frontend} calls {made.call}: {in_brief(made.shown, 120)}"
         return f"{step.verb} {step.message}: {said}" if isinstance(step, MessageStep) else said
 
-    def compare(self, number: int, step: AnyStep, made: MadeCall | None) -> None:
+    def record_mismatches(self, number: int, step: AnyStep, made: MadeCall | None) -> None:
         """Compare a step's reply and state with its expectations, and record each mismatch."""
         if made is None:
             if step.expected:
@@ -439,13 +437,13 @@ class CallCaseRun:
             return
         self.check_error_name(step.expected.get("reply"), made)
         has_store = "store" in step.expected
-        state, plane, store = self.caller.machine.shown(made.frontend, has_store=has_store)
+        state, plane, store = self.caller.machine.encoded_state(made.frontend, has_store=has_store)
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
             clause = clause_of(as_call_line(made), found, self.case.plane.mode)
             who = f"{made.frontend} calls {made.call}"
-            expected = abridged(found.expected)
-            observed = abridged(found.observed)
+            expected = abridged_json(found.expected)
+            observed = abridged_json(found.observed)
             mismatch = case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
             self.departures.append(mismatch)
 

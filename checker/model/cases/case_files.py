@@ -103,18 +103,18 @@ def parse_case_toml(written: str) -> dict[str, terms.Term]:
         table = parse_toml(written)
     except UnreadableError as error:
         raise LineError(error) from None
-    return {key: as_term(value, key) for key, value in table.items()}
+    return {key: toml_to_json(value, key) for key, value in table.items()}
 
 
-def as_term(value: object, name: str) -> terms.Term:
+def toml_to_json(value: object, name: str) -> terms.Term:
     """Convert a TOML value to a JSON value. Raises MalformedError for floats and dates."""
     match value:
         case bool() | int() | str():
             return value
         case list():
-            return [as_term(each, f"{name}[{at}]") for at, each in enumerate(value)]
+            return [toml_to_json(each, f"{name}[{at}]") for at, each in enumerate(value)]
         case dict():
-            return {key: as_term(each, f"{name}.{key}") for key, each in value.items()}
+            return {key: toml_to_json(each, f"{name}.{key}") for key, each in value.items()}
         case _:
             raise terms.MalformedError(f"{name} is {value}: a case cannot contain floats or dates")
 
@@ -211,10 +211,7 @@ def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.Sco
 
 
 def parse_call_step(number: int, term: dict[str, terms.Term]) -> case_types.AnyStep:
-    """Parse one step of a case that lists calls.
-
-    The step calls a frontend, delivers or loses a message, or changes one replica directly.
-    """
+    """Parse a step that calls a frontend, delivers or loses a message, or changes a replica."""
     try:
         if "replica" in term:
             return parse_replica_step(term)

@@ -58,7 +58,7 @@ def checked_invariants() -> tuple[str, ...]:
     return tuple(name for name in all_invariants() if why_not_in_cases(name) is None)
 
 
-def snapshot(machine: Testbed, caller: str) -> Instant:
+def take_snapshot(machine: Testbed, caller: str) -> Instant:
     """Return a snapshot of the stores and the control plane.
 
     In the mode `memory` there is no shared control plane, so the view of the frontend `caller` is
@@ -85,9 +85,9 @@ class CaseJudge:
         """The commands of each frontend that the control plane has accepted."""
         self._read_at: dict[str, dict[str, int]] = {}
         """For each saved snapshot, how many commands of each frontend had been accepted by then."""
-        self.begin("")
+        self.begin_step("")
 
-    def of(self, caller: str) -> RunJudge:
+    def judge_for(self, caller: str) -> RunJudge:
         """Return the invariant checker for a frontend's calls, creating it if needed.
 
         All frontends share one, except in the mode `memory`.
@@ -97,12 +97,12 @@ class CaseJudge:
             self._judges[name] = RunJudge(self.plane.mode, self.plane.policies, TEMPTING)
         return self._judges[name]
 
-    def begin(self, caller: str) -> None:
-        """Save the state before a step of the frontend `caller`, for `end` to compare with."""
-        self._caller, self._before = caller, snapshot(self.machine, caller)
+    def begin_step(self, caller: str) -> None:
+        """Save the state before a step of the frontend `caller`, for `check_step`."""
+        self._caller, self._before = caller, take_snapshot(self.machine, caller)
         self._front = self.machine.frontends.get(caller)
 
-    def end(self, number: int, made: MadeCall, *, is_planned: bool) -> tuple[Violated, ...]:
+    def check_step(self, number: int, made: MadeCall, *, is_planned: bool) -> tuple[Violated, ...]:
         """Check the step that just ran; return the invariants that it is the first to break.
 
         Set `is_planned` if the step delivers a batch that an earlier step sent, so that the batch
@@ -119,10 +119,12 @@ class CaseJudge:
         made_up = [
             at for at, each in placed if not (each.is_true or isinstance(each.reply, Failed))
         ]
-        after, judge = snapshot(self.machine, self._caller), self.of(self._caller)
+        after, judge = take_snapshot(self.machine, self._caller), self.judge_for(self._caller)
         found = []
         failovers = self._failover_events(event)
-        for invariant, findings in judge.take(event, self._before, after, failovers, made_up):
+        for invariant, findings in judge.check_event(
+            event, self._before, after, failovers, made_up
+        ):
             name, known = invariant.__name__, finding_named(findings[0]) if findings else None
             if name not in self._reported:
                 self._reported.add(name)

@@ -242,7 +242,7 @@ class CaseResult:
     """The summary of the run's writes; None for a case that runs in a scope."""
 
     @property
-    def expectations(self) -> int:
+    def expectation_count(self) -> int:
         """The number of replies, outcomes, values and violations that the case expects."""
         found = int(self.breaks is not None)
         for step in self.case.steps:
@@ -254,10 +254,10 @@ class CaseResult:
         return found
 
     @property
-    def doubt(self) -> str:
+    def why_undecided(self) -> str:
         """The reason why the run is inconclusive, or an empty string if it is conclusive."""
         outcome = self.outcome
-        if outcome is None or outcome.succeeded or self.expectations:
+        if outcome is None or outcome.succeeded or self.expectation_count:
             return ""
         if outcome.writes:
             return "no write succeeded, and no step says what it expects"
@@ -287,7 +287,7 @@ class CaseResult:
             return "broken" if self.broken else "unbroken"
         if self.departures:
             return "departs"
-        return "undecided" if self.doubt else "as expected"
+        return "undecided" if self.why_undecided else "as expected"
 
 
 def quote_clause(clause: str) -> str:

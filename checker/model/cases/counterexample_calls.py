@@ -51,7 +51,7 @@ def transcript_of(
     for mode in modes:
         plane, is_exact = Plane(mode, tokens, policies), is_scripted(model.name)
         made = Transcript(name, plane, has_replicas=has_replicas, is_exact=is_exact)
-        if made.write(first, played).departs_at is None:
+        if made.add_run(first, played).departs_at is None:
             return made
         best = max(best or made, made, key=lambda each: each.departs_at or 0)
     assert best is not None, "there are modes"
@@ -59,10 +59,7 @@ def transcript_of(
 
 
 def has_ring_changed(trace: Trace, steps: int) -> bool:
-    """Return whether the ring of vnodes after `steps` steps differs from the initial one.
-
-    A case cannot express such a change.
-    """
+    """Return whether the first `steps` steps change the vnode ring, which no case can express."""
     planes = (each["control"] for each in (trace.initial, trace.moves[steps - 1].parts))
     return len({each.ring for each in planes if isinstance(each, View)}) > 1
 

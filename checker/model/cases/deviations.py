@@ -53,7 +53,7 @@ def read_without_waiting(turn: CallContext, args: Mapping[str, Any]) -> object:
         turn.front = front
 
 
-def no_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
+def roll_needing_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `active_roll`, but return `InvalidArgument` if the listed head has no replicas."""
     head = active_segment(metadata_of(turn.front.view, args["range"].topic), args["range"])
     if head is not None and not head[1].replica_set:
@@ -67,7 +67,7 @@ RULES: Mapping[tuple[str, str], Run] = {
     ("read_consume", "a loss is counted from the edge of an empty segment"): runner_with(
         "read_consume", empty_seal_hides_a_loss
     ),
-    ("active_roll", "a head without replicas raises"): no_replicas,
+    ("active_roll", "a head without replicas raises"): roll_needing_replicas,
 }
 """The code that imitates each known wrong behaviour, keyed by (call, name of the rule)."""
 
@@ -110,14 +110,14 @@ class Deviations:
     """The recordings that the table was derived from, with the number of calls in each."""
     kinds: tuple[Deviation, ...]
 
-    def of(self, implementation: str) -> tuple[Deviation, ...]:
+    def entries_for(self, implementation: str) -> tuple[Deviation, ...]:
         """Return the entries for an implementation, ignoring the version after its comma."""
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
 
-    def unseen(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
-        """Yield (name, message) for each deviation that is neither in `seen` nor has `seen_in`.
+    def stale_entries(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
+        """Yield (name, message) for each deviation not in `seen` and not observed elsewhere.
 
         Yields nothing unless all recordings that the table was derived from were replayed.
         """
@@ -192,10 +192,7 @@ def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
 
 
 def parse_clause_id(found: dict[str, terms.Term], name: str) -> str:
-    """Return the clause id of a known deviation.
-
-    Raises MalformedError if the specification has no such clause.
-    """
+    """Return a deviation's clause id; raise MalformedError if the specification lacks it."""
     named = required_text(found, "clause", name)
     try:
         return clause_of(named).id

@@ -154,16 +154,13 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
         if made.departs_at is not None:  # later steps would script answers that no longer fit
             taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
-        text = case_files.written(cut_at_violation(made.case(Heading(name, about))))
+        text = case_files.written(cut_at_violation(made.as_case(Heading(name, about))))
         return replace(exported, case=text)
     return exported
 
 
 def cut_at_violation(case: CallCase) -> CallCase:
-    """Run a case, cut it after the first step that breaks an invariant, and expect that break.
-
-    A case that breaks no invariant is returned unchanged.
-    """
+    """Run a case; if it breaks an invariant, cut it after that step and expect the violation."""
     broken = run_call_case(case).broken
     if not broken:
         return case

@@ -106,7 +106,7 @@ class Testbed:
             raise MalformedError(f'no snapshot is named "{name}"')
         return self.snapshots[name]
 
-    def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
+    def encoded_state(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
         """Return frontend `name`, the control plane and the store (if `has_store`), encoded."""
         front = self.frontends.get(name)
         state = None if front is None else STATE.encode(front)
@@ -194,7 +194,7 @@ class CallSpec:
         own = frozenset(each.said_as for each in self.arguments.values())
         return own | FAULT if self.has_effects else own
 
-    def check(self, args: dict[str, Term]) -> None:
+    def check_args(self, args: dict[str, Term]) -> None:
         """Raise MalformedError if an argument is unknown, or a required one is missing."""
         if not self.required <= args.keys() <= self.known:
             check_known_fields(args, self.known, "args")
@@ -204,7 +204,7 @@ class CallSpec:
 def do_call(
     turn: CallContext, entry: CallSpec, terms: dict[str, Term], way: Run | None = None
 ) -> Term:
-    """Make a call with encoded arguments, and return its reply encoded as in a recording.
+    """Make a call with encoded arguments, updating `turn`; return the encoded reply.
 
     `way`, if given, runs the call in place of the reference. The reference should never raise, so
     an exception is returned as a reply, which then shows as a mismatch.
@@ -221,7 +221,7 @@ def do_call(
     return write_reply(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
 
 
-def open_options(
+def parse_open_options(
     brokers: Any,  # noqa: ANN401 # what is no list is refused, and not malformed
     replication_factor: int | None = None,
     segment_max_bytes: vocabulary.ByteSize | None = None,
@@ -252,7 +252,7 @@ def open_options(
 
 def open_call(turn: CallContext, args: Mapping[str, Any]) -> Term:
     """[PLC-2] Open a frontend on the control plane, or refuse if its options are invalid."""
-    running, (asked, keeps_journal) = turn.machine, open_options(**args)
+    running, (asked, keeps_journal) = turn.machine, parse_open_options(**args)
     running.opened.setdefault(turn.name, (asked, keeps_journal))
     if not isinstance(args["brokers"], list) or args["placement_policy"] not in POLICIES:
         return REFUSED
@@ -386,10 +386,7 @@ def outside_call_spec(function: Callable[..., object]) -> CallSpec:
 
 
 def coordinator_call_spec(function: Callable[..., object], **said_as: str) -> CallSpec:
-    """Return the `CallSpec` with which recordings and cases call a coordinator's function.
-
-    The function is given the control plane's current metadata.
-    """
+    """Return the `CallSpec` that calls a coordinator's function on the current metadata."""
     arguments = recorded_calls.arguments_of(function).items()
     taken = {name: each._replace(said_as=said_as.get(name, name)) for name, each in arguments}
 
@@ -420,7 +417,7 @@ CALLS: Mapping[str, CallSpec] = {
     "open": CallSpec(
         open_call,
         open_call,
-        recorded_calls.arguments_of(open_options, first=0),
+        recorded_calls.arguments_of(parse_open_options, first=0),
         lambda reply: reply,
     ),
     **{each.__name__: outside_call_spec(each) for each in AROUND},
@@ -434,10 +431,7 @@ CALLS: Mapping[str, CallSpec] = {
 
 
 def runner_with(name: str, other: Callable[..., Any]) -> Run:
-    """Return a function that makes the named call with `other`, such as a seeded defect.
-
-    `other` runs in place of the reference's function.
-    """
+    """Return a function that makes the call `name` with `other` in place of the reference."""
     if name in ALIKE:
         return runner_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
@@ -502,7 +496,7 @@ class CaseCaller:
     ) -> MadeCall:
         """Make, record and return one call; raise MalformedError if `terms` are bad arguments."""
         given, entry = dict(terms), CALLS[name]
-        entry.check({**given, "fault": {}} if faults else given)
+        entry.check_args({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
         effects = Callbacks({kind: getattr(environment, kind) for kind in KINDS.values()})
         turn = CallContext(self.machine, frontend, environment, effects=effects)
@@ -517,7 +511,7 @@ class CaseCaller:
                 recorded_calls.write_effect(KINDS[type(each.effect)], each.effect, each.reply)
                 for each in exchanges
             ],
-            *(self.machine.shown(frontend) if self.is_shown else (None, None, None)),
+            *(self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)),
             turn.args,
             turn.reply,
             exchanges,
@@ -532,7 +526,7 @@ class CaseCaller:
         """Encode the arguments, and make one call with them."""
         return self.call(frontend, name, encode_args(name, args), faults)
 
-    def note(
+    def outside_call(
         self,
         frontend: str,
         call: str,
@@ -542,7 +536,7 @@ class CaseCaller:
     ) -> MadeCall:
         """Return a `MadeCall` for an action run outside `call`; it is not added to `called`."""
         said = encode_args(call, args) if terms is None else terms
-        shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
+        shown = self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.environment import MODES
 from malachi_model.checker.model.calls.recording_codecs import HELD, LISTED
-from malachi_model.checker.model.calls.repairs import repairs_in
+from malachi_model.checker.model.calls.repairs import repairs_in_header
 from malachi_model.checker.model.calls.terms import Term, count, field, fields, items, text, whole
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
@@ -74,7 +74,7 @@ class Recording:
         self._has_footer = False
         self._terms = self._parsed_lines()
 
-    def header(self) -> Preamble:
+    def read_header(self) -> Preamble:
         """Read and return the header. Raises MalformedError if the file is empty."""
         for _, term, _ in self._terms:
             found = parse_header(fields(term, "the header"))
@@ -82,7 +82,7 @@ class Recording:
             return found
         raise terms.MalformedError("the file is empty")
 
-    def calls(self) -> Iterator[CallLine]:
+    def read_calls(self) -> Iterator[CallLine]:
         """Yield each recorded call. Raises MalformedError if an announced footer is missing."""
         for calls, (number, term, flags) in enumerate(self._terms):
             found = fields(term, "the line")
@@ -106,7 +106,7 @@ class Recording:
         self.is_ended = True
 
     def _parsed_lines(self) -> Iterator[tuple[int, Term, int]]:
-        """Yield each line's number, its parsed JSON, and how often `true` or `false` is in it.
+        """Yield (number, JSON value, count of `true` and `false`) for each line; set `line`.
 
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
@@ -140,7 +140,7 @@ def parse_header(term: dict[str, Term]) -> Preamble:
         implementation=text(field(term, "implementation", ""), "implementation"),
         plane=parse_plane(options, "options"),
         has_footer="footer" in term,
-        repairs=repairs_in(term),
+        repairs=repairs_in_header(term),
     )
 
 
@@ -246,10 +246,7 @@ def parse_effect(term: Term, at: int) -> dict[str, Term]:
 
 
 def require_exact_fields(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
-    """Return a JSON value if it is an object with exactly these fields.
-
-    Otherwise raise MalformedError.
-    """
+    """Return `term` if it is an object with exactly the fields `names`, or raise MalformedError."""
     found = fields(term, name)
     if found.keys() != names:
         terms.check_known_fields(found, names, name)
@@ -263,7 +260,7 @@ def case_of_recording(path: Path) -> CallCase:
     Raises MalformedError if the file is not a recording, and OSError if it cannot be read.
     """
     trace = Recording(path)
-    header = trace.header()
+    header = trace.read_header()
     steps = (
         CallStep(
             call.frontend,
@@ -271,7 +268,7 @@ def case_of_recording(path: Path) -> CallCase:
             {key: value for key, value in call.args.items() if key != "fault"},
             injected_answers(call),
         )
-        for call in trace.calls()
+        for call in trace.read_calls()
     )
     heading = Heading(path.stem, header.name or f"recorded of {header.implementation}")
     return CallCase(heading, header.plane, tuple(steps))

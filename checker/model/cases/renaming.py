@@ -71,7 +71,7 @@ def real_broker_names(
 
 @lru_cache(maxsize=1024)
 def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
-    """Return a name that hashes to each segment's band, one of `count` intervals; else `broker`."""
+    """Find a name whose rank for each segment is in its band of `count` bands; else `broker`."""
     rank = hashing.rank_of.__wrapped__
     for number in range(MOST_TRIES):
         name = Broker(f"{broker}-{number}")
@@ -86,7 +86,7 @@ def make_renamer(
     """Return a function that renames every key and every broker inside a value."""
     known: dict[int, tuple[object, object]] = {}
 
-    def renamed(value: Any) -> Any:  # noqa: ANN401 # any value
+    def rename(value: Any) -> Any:  # noqa: ANN401 # any value
         if isinstance(value, str):
             return names.get(value, value)
         if id(value) not in known:
@@ -97,13 +97,13 @@ def make_renamer(
         if isinstance(value, Record):
             return with_real_key(value, options.position_fun, keyspace_size)
         if isinstance(value, Map | dict):
-            return type(value)({renamed(key): renamed(each) for key, each in value.items()})
+            return type(value)({rename(key): rename(each) for key, each in value.items()})
         if isinstance(value, tuple | list | frozenset):
             make: Any = getattr(value, "_make", type(value))
-            return make(map(renamed, value))
+            return make(map(rename, value))
         if is_dataclass(value) and not isinstance(value, type):
-            changes = {it.name: renamed(getattr(value, it.name)) for it in fields(value)}
+            changes = {it.name: rename(getattr(value, it.name)) for it in fields(value)}
             return replace(value, **changes)
         return value
 
-    return renamed if names or options.position_fun is not hashing.position_of else lambda it: it
+    return rename if names or options.position_fun is not hashing.position_of else lambda it: it

@@ -99,7 +99,7 @@ def replay_call(
     After a difference, the replay continues from the recorded state.
     """
     entry = call_spec_named(call.call)
-    entry.check(call.args)
+    entry.check_args(call.args)
     seen.update(call)
     world, front = machine.world, machine.frontends.get(call.frontend)
     places = call_differences(machine, call, seen)
@@ -153,7 +153,7 @@ def call_differences(
     environment = RecordedEnvironment(machine.world, call)
     turn = CallContext(machine, call.frontend, environment)
     reply = do_call(turn, call_spec_named(call.call), call.args, way)
-    state, authority, store = machine.shown(call.frontend)
+    state, authority, store = machine.encoded_state(call.frontend)
     found = [*environment.differences, *environment.unsent_requests()]
     if (
         not found
@@ -211,7 +211,7 @@ class RecordedEnvironment(Environment):
 def adopt_recorded_state(machine: Testbed, call: CallLine, seen: LastSeen) -> None:
     """Overwrite the replay's state with the recorded state, wherever the two differ."""
     world = machine.world
-    state, authority, store = machine.shown(call.frontend)
+    state, authority, store = machine.encoded_state(call.frontend)
     # A frontend whose state is not shown goes on with its own.
     if call.state is not None and (state != call.state or call.has_flags):
         held = machine.frontends.get(call.frontend)
@@ -272,8 +272,8 @@ class CallDifference:
         who = f"{self.call} of {self.frontend} (call {self.n})"
         lines = [
             f"{self.file}:{self.line}: {who} differs at {first.path}",
-            f"  expected {abridged(first.expected)}",
-            f"  observed {abridged(first.observed)}",
+            f"  expected {abridged_json(first.expected)}",
+            f"  observed {abridged_json(first.observed)}",
             f"  {self.clause}: {sentence_of(self.clause)}",
         ]
         if more:
@@ -362,14 +362,11 @@ class ReplayResult:
 def as_json_object(
     one: CallDifference | KnownDeviation | InputProblem | Divergence,
 ) -> dict[str, Term]:
-    """Return one listed item of a replay report, such as a mismatch, as a JSON object.
-
-    All of its fields are included except `places`.
-    """
+    """Return the fields of a replay report's item, except `places`, as a JSON object."""
     return {each.name: getattr(one, each.name) for each in fields(one) if each.name != "places"}
 
 
-def abridged(term: Term, longest: int = 400) -> str:
+def abridged_json(term: Term, longest: int = 400) -> str:
     """Format a value as JSON. Text beyond `longest` characters is replaced by the total length."""
     text = json.dumps(term)
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
@@ -432,7 +429,9 @@ def replay_paths(
             tally.malformed += found.malformed
             tally.unselected += found.unselected
             replay_all(found.files, tally, progress)
-        unseen = tally.deviations.unseen(tally.pinned, {each.deviation for each in tally.known})
+        unseen = tally.deviations.stale_entries(
+            tally.pinned, {each.deviation for each in tally.known}
+        )
         tally.stale += [InputProblem(name, None, reason) for name, reason in unseen]
     except KeyboardInterrupt:
         tally.interrupted = True
@@ -467,13 +466,13 @@ def replay_recording(trace: Recording, tally: Totals) -> None:
 
     If the table of known deviations lists the recording, its number of calls must match.
     """
-    header = trace.header()
+    header = trace.read_header()
     running, seen = new_testbed(replace(header, repairs=header.repairs | tally.repairs)), LastSeen()
     stem = trace.path.stem
     is_pinned = is_in_deviation_table(header, stem, tally.deviations)
-    known = tally.deviations.of(header.implementation)
+    known = tally.deviations.entries_for(header.implementation)
     calls = 0
-    for call in trace.calls():
+    for call in trace.read_calls():
         judged = replay_call(running, call, seen, known)
         calls += 1
         tally.calls += 1

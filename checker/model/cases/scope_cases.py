@@ -164,7 +164,9 @@ def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) ->
 
 
 def check_names(case: case_types.ScopeCase, model: Model) -> None:
-    """Raise MalformedError for an unknown step or invariant, or a `loop` that its goal forbids."""
+    """Raise MalformedError for an unknown step or invariant, or a `loop` without a liveness
+    goal.
+    """
     steps = [step.name for step in model.steps]
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
@@ -190,10 +192,7 @@ def label_words(label: str) -> set[str]:
 
 
 def all_laws_as_broken(model: Model) -> list[LawReport]:
-    """Return a `LawReport`, marked `broken`, for every property that a model checks.
-
-    The properties are its invariants, its liveness goals and its check for dead ends.
-    """
+    """Return a `broken` report for each invariant, liveness goal and dead-end check of a model."""
     laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
     judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
     if model.accepting is not None:
@@ -230,7 +229,7 @@ class ScopeRun:
         """Run, check and record one step; return False if it cannot have the named outcome."""
         step, before = self.steps[taken.step], self.state()
         outcomes = run_rule(step, [before[name] for name in step.reads])
-        outcome = self.outcome(number, taken, outcomes)
+        outcome = self.choose_outcome(number, taken, outcomes)
         if outcome is None:
             return False
         after = {**before, **dict(zip(step.writes, outcome.values, strict=True))}
@@ -240,15 +239,17 @@ class ScopeRun:
         if not self.broken:
             of_step = self.step_violations(step, before, after)
             self.broken = (*of_step, *self.state_violations(after))
-        self.compare(number, taken, after)
+        self.record_mismatches(number, taken, after)
         return True
 
     def state(self) -> Parts:
         """Return the current state of the run."""
         return self.moves[-1].parts if self.moves else self.model.initial
 
-    def outcome(self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]) -> Outcome | None:
-        """Return the outcome that the case names. Raises StepError if the step is invalid.
+    def choose_outcome(
+        self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]
+    ) -> Outcome | None:
+        """Return the outcome that the case names; raise StepError if disabled or ambiguous.
 
         If the step cannot have that outcome, record a mismatch and return None.
         """
@@ -280,7 +281,7 @@ class ScopeRun:
             if run_rule(step, [now[name] for name in step.reads])
         ]
 
-    def compare(self, number: int, taken: ScopeStep, after: Parts) -> None:
+    def record_mismatches(self, number: int, taken: ScopeStep, after: Parts) -> None:
         """Compare a state with the step's expected values, and record each mismatch."""
         shown = self.show(after)
         for path, value in taken.state.items():
@@ -331,7 +332,7 @@ class ScopeRun:
         rest = self.model.accepting if trace.law.name == NO_DEAD_END else None
         try:
             if goal is not None:
-                self.confirm(trace, goal)
+                self.confirm_goal_missed(trace, goal)
             elif rest is not None:
                 confirm_dead_end(self.model, trace, rest)
         except InternalError:
@@ -339,7 +340,7 @@ class ScopeRun:
         if goal is not None or rest is not None:
             yield self.violation_of(trace.law)
 
-    def confirm(self, trace: Trace, goal: ProgressGoal) -> None:
+    def confirm_goal_missed(self, trace: Trace, goal: ProgressGoal) -> None:
         """Raise InternalError unless the trace really shows that the goal is never reached."""
         if goal.kind == "inevitable":
             confirm_lasso(self.model, trace, goal)
@@ -350,10 +351,7 @@ class ScopeRun:
 def case_of(
     trace: Trace, world: Setup, show: Callable[[Parts], Parts], name: str, about: str = ""
 ) -> case_types.ScopeCase:
-    """Return a case that repeats the steps of a trace, and expects the same results.
-
-    If the trace breaks no invariant, the case expects all of them to hold.
-    """
+    """Return a case that repeats a trace's steps, and expects its states and any violation."""
     steps, before = [], show(trace.initial)
     for move in trace.moves:
         after = show(move.parts)

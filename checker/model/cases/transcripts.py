@@ -74,11 +74,11 @@ class Transcript:
         """The simulated control plane and stores after the steps written so far."""
         return self.caller.machine.world
 
-    def case(self, heading: case_types.Heading) -> CallCase:
+    def as_case(self, heading: case_types.Heading) -> CallCase:
         """Return the steps written so far as a case with this heading."""
         return CallCase(heading, self._run.case.plane, tuple(self.steps))
 
-    def write(self, first: RunStep, played: Sequence[RunStep]) -> "Transcript":
+    def add_run(self, first: RunStep, played: Sequence[RunStep]) -> "Transcript":
         """Convert the steps of a run into steps of the case, and return this object.
 
         `first` is the run's initial state. Raises RecordingError if no calls can reach it.
@@ -216,6 +216,7 @@ class Transcript:
             self._add_call(event.frontend, call, args)
 
     def _add_replica_event(self, event: OuterEvent) -> None:
+        """Add the steps that repeat a store's event when each broker has its own copy."""
         call, args, segment_id = event.call, event.args, event.args["segment"]
         segment, log = SEGMENT.encode(segment_id), args.get("log")
         message = self._messages.get((segment_id, args.get("records")))

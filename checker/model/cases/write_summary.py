@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from malachi_model.checker.model.cases.case_judge import snapshot
+from malachi_model.checker.model.cases.case_judge import take_snapshot
 from malachi_model.checker.model.cases.case_types import WriteSummary
 from malachi_model.checker.model.cases.machine import MadeCall, Testbed
 from malachi_model.checker.model.invariants.run_history import APPENDS
@@ -37,7 +37,7 @@ def writes_in(step: int, made: MadeCall) -> Iterator[Write]:
 
 def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
     """Summarize a finished run: how many writes succeeded, and where writes still fail."""
-    ends = [snapshot(machine, name) for name in ("", *machine.frontends)]
+    ends = [take_snapshot(machine, name) for name in ("", *machine.frontends)]
     notes = list(failing_topic_notes(writes))
     for end in ends:
         for segment_id, segment in sorted(merged(end.plane).segments.items()):

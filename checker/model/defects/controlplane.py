@@ -181,7 +181,7 @@ def first_commit_stays(original: Answering, view: View, request: Command) -> Ans
     return (view if (request.group, request.topic) in held else now), reply
 
 
-def due_after_first_parent(
+def is_first_parent_ready(
     _: object, parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]
 ) -> bool:
     """[ROL-40] Allow a merge as soon as the head of its first parent range is closed."""
@@ -216,7 +216,7 @@ def split_before_fence(original: Answering, view: View, request: Command) -> Ans
 
 
 @defect(
-    "D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=due_after_first_parent
+    "D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=is_first_parent_ready
 )
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""

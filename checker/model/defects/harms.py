@@ -59,7 +59,7 @@ def model_for_harm(defect: Defect, scope: str) -> Model:
 
 
 def find_harm(defect: Defect) -> tuple[str, Trace] | None:
-    """Search for a scope where a defect harms users; return it and the shortest trace, or None."""
+    """Return the first scope where a defect harms users, with the shortest trace; or None."""
     for scope in dict.fromkeys(_candidate_scopes(defect)):
         report = search(model_for_harm(defect, scope))
         if report.stopped_by is not None:

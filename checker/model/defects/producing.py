@@ -166,11 +166,11 @@ def options_defect(change: Callable[[Options], Options]) -> Planning:
     """
 
     @wraps(change)
-    def plan(original: Planning, front: Frontend, *given: object) -> Plan:
+    def plan_with_options(original: Planning, front: Frontend, *given: object) -> Plan:
         planned, reply = original(replace(front, options=change(front.options)), *given)
         return replace(planned, options=front.options), reply
 
-    return plan
+    return plan_with_options
 
 
 @defect("D70", "produce_plan", "merge", 3, "a_record_lies_in_the_range_that_owns_its_key")

@@ -50,7 +50,7 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
     return () if block is None else (*block.parents, range_id)
 
 
-def with_view(
+def with_changed_view(
     front: Frontend, range_id: RangeId, change: Callable[[Metadata], Metadata]
 ) -> Frontend:
     """Return a copy of the frontend, with `change` applied to its view of a range's topic."""
@@ -67,7 +67,7 @@ def with_only_segments(front: Frontend, range_id: RangeId, kept: set[SegmentId])
             segments = segments if each in kept else segments.delete(each)
         return replace(metadata, segments=segments)
 
-    return with_view(front, range_id, without_others)
+    return with_changed_view(front, range_id, without_others)
 
 
 @defect("D30", "read_consume", "read-holes", 3, "a_range_whose_end_is_unknown_serves_no_page")
@@ -155,17 +155,17 @@ class StoreRead(NamedTuple):
 
 
 def store_read_defect(change: Callable[[Frontend, Count, Stores, StoreRead], ReadReply]) -> Paging:
-    """Make a defect of `read_consume` that passes each store read to `change`, to answer it."""
+    """Make a defect of `read_consume` in which `change` answers each read from a store."""
 
     @wraps(change)
-    def page(
+    def read_page(
         call: Paging, front: Frontend, range_id: RangeId, at: object, most: Count, stores: Stores
     ) -> Answer:
         return call(
             front, range_id, at, most, lambda *read: change(front, most, stores, StoreRead(*read))
         )
 
-    return page
+    return read_page
 
 
 @defect("D55", "read_consume", "read-overrun", 1, BETWEEN)
@@ -298,7 +298,7 @@ def history_unfiltered(
         every = replace(block, key_start=Position(0), key_end=Position(block.keyspace_size))
         return replace(metadata, ranges=metadata.ranges.set(range_id, every))
 
-    return original(with_view(front, range_id, with_all_keys), range_id, *given)
+    return original(with_changed_view(front, range_id, with_all_keys), range_id, *given)
 
 
 @defect(

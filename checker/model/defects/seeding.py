@@ -58,7 +58,7 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
 
 
 def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
-    """Build a model, and remove the named invariants from it."""
+    """Build a model, and remove the named invariants and progress goals from it."""
     model = build()
     judged = judged_by(model, names_of(model) - {*laws})
     return replace(judged, goals=model.goals, limits=model.limits)

@@ -99,33 +99,31 @@ def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
     if instead.only is not None:
         triggers = [_narrow_trigger(each, instead.only) for each in triggers]
 
-    def subjects_for(judges: Judges) -> Each | None:
+    def subjects_for_kind(judges: Judges) -> Each | None:
         return instead.each or next((v for k, v in SUBJECTS[judges].items() if k in keys), None)
 
     if instead.asks is not None:
         yield _make_binding(invariant, "question", keys, instead.asks)
     if triggers:
         is_of_range = any(key in VALUES and VALUES[key].is_of_range for key in keys)
-        each = subjects_for("event") or Each(
-            subjects.each_named_item if is_of_range else subjects.whole_event, ()
+        each = subjects_for_kind("event") or Each(
+            subjects.each_named_item if is_of_range else subjects.event_as_subject, ()
         )
         yield _make_binding(invariant, "event", keys, each, tuple(dict.fromkeys(triggers)))
     if "any change" in words:
-        yield _make_binding(invariant, "change", keys, subjects_for("change"))
+        yield _make_binding(invariant, "change", keys, subjects_for_kind("change"))
     if not (words or triggers or instead.asks):
-        yield _make_binding(invariant, "state", keys, subjects_for("state"))
+        yield _make_binding(invariant, "state", keys, subjects_for_kind("state"))
 
 
 def _narrow_trigger(trigger: Trigger, only: Test) -> Trigger:
+    """Return the trigger, restricted to the checked items that also pass the test `only`."""
     when = trigger.when
     return trigger._replace(when=only if when is None else lambda it: when(it) and only(it))
 
 
 def _parameter_keys(invariant: Judgement) -> Iterator[str]:
-    """Yield, for each parameter of an invariant, the key in `table` that says how to compute it.
-
-    The key is `name: Type` if the table has that, and otherwise `name`.
-    """
+    """Yield each parameter's key in `table`: `name: Type` if the table has that, else `name`."""
     given = {key for table in SUBJECTS.values() for each in table.values() for key in each.gives}
     for name, kind in get_type_hints(invariant).items():
         typed = f"{name}: {TYPES.get(kind)}"
@@ -154,6 +152,7 @@ def _make_binding(
 
 @cache
 def _state_selector(each: Callable[..., Any]) -> Selection:
+    """Return a function that lists the items which `each` yields for a step's state."""
     return lambda step: [*each(step)]
 
 

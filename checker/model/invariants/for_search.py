@@ -144,7 +144,7 @@ def _applies_to_rule(binding: Binding, able: Footprint) -> bool:
 def _search_predicates(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
-    """Return an invariant's predicates; `ask(test, of_all)` lifts an item test to a predicate.
+    """Return an invariant's three tests, each lifted by `ask` from one item to a state or step.
 
     They test whether the invariant holds or is tolerated, whether its precondition is met, and
     whether each finding in `known` occurs.
@@ -156,13 +156,13 @@ def _search_predicates(
     def holds_or_is_known(subject: Subject) -> bool:
         return holds(subject) or any(each in known for each in findings_in(name, subject))
 
-    def shows(finding: str, subject: Subject) -> bool:
+    def shows_finding(finding: str, subject: Subject) -> bool:
         return not holds(subject) and finding in findings_in(name, subject)
 
     return (
         ask(holds_or_is_known if known else holds, True),
         ask(is_met, False),
-        tuple((each, ask(partial(shows, each), False)) for each in known),
+        tuple((each, ask(partial(shows_finding, each), False)) for each in known),
     )
 
 
@@ -174,10 +174,7 @@ def _state_predicate(
     test: Test,
     of_all: bool,
 ) -> Judgement:
-    """Return a state predicate that applies `test` to each item that `select` lists.
-
-    With `of_all` every item has to pass, and otherwise at least one.
-    """
+    """Return a state predicate: any item of `select` passes `test`, or all do if `of_all`."""
     together, state = all if of_all else any, source.state
 
     def predicate(*values: Hashable) -> bool:
@@ -188,10 +185,7 @@ def _state_predicate(
 
 
 def _step_predicate(source: ModelView, select: Selection, test: Test, of_all: bool) -> Judgement:
-    """Return a step predicate that applies `test` to each item that `select` lists.
-
-    With `of_all` every item has to pass, and otherwise at least one.
-    """
+    """Return a step predicate: any item of `select` passes `test`, or all do if `of_all`."""
     together = all if of_all else any
 
     def predicate(step: Step, before: Parts, after: Parts) -> bool:

@@ -57,7 +57,7 @@ class Tolerance(NamedTuple):
     holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each hole, with the invariants that it is known to break."""
 
-    def also(self, invariants: tuple[str, ...]) -> "Tolerance":
+    def also_tolerating(self, invariants: tuple[str, ...]) -> "Tolerance":
         """Return a tolerance in which each hole may break these invariants too."""
         return Tolerance(tuple((hole, (*breaks, *invariants)) for hole, breaks in self.holes))
 
@@ -70,7 +70,7 @@ class Tolerance(NamedTuple):
         return next(iter(self.holes_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
-        """Return whether triggered holes can break `invariant`, and they break nothing else.
+        """Return whether some `opened` holes can break `invariant`, and none breaks another.
 
         Such a violation is no explanation for other violations in its run.
         """
@@ -78,7 +78,7 @@ class Tolerance(NamedTuple):
         return bool(holes) and all(its == (invariant,) for it, its in self.holes if it in holes)
 
 
-def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
+def _sealed_end_in(view: View, segment_id: SegmentId) -> Offset | None:
     segment = entry_of(listing_in(view, segment_id.range_id), segment_id)
     return None if segment is None else edge_of(segment)
 
@@ -107,7 +107,7 @@ def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
     copies = [*state.copies(segment_id)]
     if not earlier or not copies or (listed and listed.start_offset == copies[0].start):
         return None
-    edge, start = _edge_in(state.plane, earlier[-1]), copies[0].start
+    edge, start = _sealed_end_in(state.plane, earlier[-1]), copies[0].start
     closed = sum(copy.is_fenced for copy in state.copies(earlier[-1]))
     return "F7" if closed > 1 and edge not in {None, start} else "F6"
 
@@ -126,7 +126,7 @@ def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
 
 
 def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set[str]:
-    """Return the findings that explain why consumers cannot see one of two batches.
+    """Return the findings that explain why consumers cannot see one or both of two batches.
 
     The result is empty if both batches are in the same segment.
     """
@@ -143,7 +143,7 @@ def _is_outside_listed_log(state: Queries, batch: Acknowledged) -> bool:
 
 
 def explain_hidden_batch(it: Subject) -> Found:
-    """Return the finding that explains why an acknowledged batch is in no listed segment.
+    """Return the finding that explains why no listed segment covers an acknowledged batch.
 
     The control plane does not list the batch's segment, or has sealed it before the batch's end.
     """
@@ -207,11 +207,11 @@ def explain_second_seal(it: Subject) -> Found:
     In that state its offset counter is at the end that the first seal recorded, but its view has
     the end that its own fence returned.
     """
-    front, recorded = it.event.after, _edge_in(it.before.plane, it.segment_id)
+    front, recorded = it.event.after, _sealed_end_in(it.before.plane, it.segment_id)
     if it.after.marks is not None and not it.after.is_raft:
         is_refused = any(each in it.after.marks.refused for each, _ in it["listing"])
         return "F5" if is_refused else None
-    is_own = _edge_in(front.view, it.segment_id) == it["closing"].end
+    is_own = _sealed_end_in(front.view, it.segment_id) == it["closing"].end
     is_at_edge = recorded is not None and front.offsets.get(it.range_id) == recorded
     return "F8" if is_own and is_at_edge else None
 
@@ -222,8 +222,8 @@ def explain_cut_copy(it: Subject) -> Found:
     The copy must also be fenced, and the segment already sealed at the control plane. Otherwise
     return None.
     """
-    copy, believed = it["after: Copy"], _edge_in(it.event.args["view"], it.segment_id)
-    is_sealed = _edge_in(it.before.plane, it.segment_id) is not None
+    copy, believed = it["after: Copy"], _sealed_end_in(it.event.args["view"], it.segment_id)
+    is_sealed = _sealed_end_in(it.before.plane, it.segment_id) is not None
     return "F39" if is_sealed and copy and copy.is_fenced and copy.end == believed else None
 
 
@@ -234,13 +234,13 @@ def explain_short_copies(it: Subject) -> Found:
     the longer follower, so the two longest copies must also end at the same offset.
     """
     ends = sorted(copy.end for _, copy in it["replicas"] if copy.is_fenced)
-    edge = _edge_in(it.after.plane, it.segment_id)
+    edge = _sealed_end_in(it.after.plane, it.segment_id)
     is_cut = edge is not None and len(ends) >= REPLICAS and ends[-2] == ends[-1] < edge
     return "F39" if is_cut else None
 
 
 def explain_short_primary(it: Subject) -> Found:
-    """Return the finding F30 if some segment was sealed twice, and otherwise None.
+    """Return F30, which explains a short primary, if any segment was sealed twice; else None.
 
     F30 explains why a primary's copy ends too early.
     """
@@ -255,10 +255,7 @@ def _has_empty_read(it: Subject) -> bool:
 
 
 def _is_end_unknown(it: Subject, source: RangeId) -> bool:
-    """Return whether a frontend has not yet learned where the range `source` ends.
-
-    That is so if its offset counter is below a sealed end that the control plane lists.
-    """
+    """Return whether the frontend's offset counter for `source` is below a listed sealed end."""
     edges = [edge_of(segment) or 0 for _, segment in listing_in(it.before.plane, source)]
     counter: int = it.event.before.offsets.get(source, 0)
     return counter < max(edges, default=0)
@@ -304,10 +301,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 
 def explain_dropped_commit(it: Subject) -> Found:
-    """Return the finding that explains why a frontend's view lacks a confirmed commit.
-
-    Either the view marks the topic as migrating, or it lacks the range.
-    """
+    """Explain a commit missing in a view: F79 if migrating, F78 without the range, else None."""
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"

@@ -35,7 +35,7 @@ class IdentityCached(Generic[Given, Answer]):
         Each keeps its first argument alive, so that its `id` is not reused.
         """
 
-    def _compute(self, first: object, *rest: Hashable) -> Answer:
+    def _call_cached(self, first: object, *rest: Hashable) -> Answer:
         key = (id(first), rest) if rest else id(first)
         known = self._known.get(key)
         if known is not None:
@@ -52,7 +52,7 @@ class IdentityCached(Generic[Given, Answer]):
             """Call the wrapped function, or return its cached result."""
 
     else:
-        __call__ = _compute
+        __call__ = _call_cached
 
     def cache_clear(self) -> None:
         """Empty the cache of results."""

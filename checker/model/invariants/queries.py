@@ -139,7 +139,7 @@ class Queries:
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return a `Stored` pair in which the primary's copy also stands for the followers'."""
+        """Return the primary's copy twice, as primary and as followers; None if it has none."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 
@@ -223,7 +223,7 @@ class Queries:
         """Return each consumer's cursor, with the range that the cursor points into."""
         raise NotImplementedError
 
-    def promises(
+    def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
         """Return, by range, the last committed position that a frontend confirmed to a group."""
@@ -252,7 +252,7 @@ class Queries:
         starts = (segment.start_offset for _, segment in listing)
         return Offset(max([self.expired_end(range_id), *starts, *ends]))
 
-    def stream(
+    def records_between(
         self, front: Frontend, range_id: RangeId, first: Cursor, end: Cursor
     ) -> Iterator[Passed]:
         """Yield each stored or acknowledged record from cursor `first` up to `end`, in order."""
@@ -301,10 +301,7 @@ class Queries:
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
     def _visible_logs(self, listing: Listing) -> Iterator[tuple[Log, int]]:
-        """Yield each listed segment's log, with the number of its records before the sealed end.
-
-        For a segment that is not sealed, all records count.
-        """
+        """Yield each listed segment's log, and its number of records before any sealed end."""
         for segment_id, segment in listing:
             log, edge = self.log(segment_id), edge_of(segment)
             if log is not None:

@@ -174,7 +174,7 @@ class RunLog:
     planned: dict[SegmentId, list[tuple[Record, ...]]] = field(default_factory=dict)
     """The batches that a frontend has planned and no store has received yet, oldest first."""
 
-    def of(self, range_id: RangeId) -> TopicHistory:
+    def topic_of(self, range_id: RangeId) -> TopicHistory:
         """Return the history of a range's topic."""
         return self.topics[range_id.topic]
 
@@ -218,8 +218,8 @@ class RunLog:
         self.spares = {k: v for k, v in self.spares.items() if k.range_id.topic != topic}
 
     def record_listing(self, range_id: RangeId, before: View, after: View) -> None:
-        """Record which segments of a range the control plane has moved or removed."""
-        now, topic = dict(listing_in(after, range_id)), self.of(range_id)
+        """Record a range's segments that were removed or got other replicas between two views."""
+        now, topic = dict(listing_in(after, range_id)), self.topic_of(range_id)
         for segment_id, old in listing_in(before, range_id):
             new = now.get(segment_id)
             if new is None:
@@ -234,6 +234,7 @@ class RunLog:
                 self.spares.setdefault(segment_id, set()).update(added)
 
     def _expire_segment(self, topic: TopicHistory, segment_id: SegmentId) -> None:
+        """Mark a segment's acknowledged batches as expired, and forget its delivered records."""
         range_id = segment_id.range_id
         batches, delivered = topic.batches.get(range_id, []), topic.delivered.get(range_id, {})
         topic.expired.setdefault(range_id, []).extend(
@@ -243,13 +244,13 @@ class RunLog:
         topic.delivered[range_id] = {it: None for it in delivered if it.segment_id != segment_id}
 
     def record_traffic(self, event: AnyEvent, made_up: Collection[int]) -> None:
-        """Add an event's records to the history; `made_up` indexes its injected answers."""
+        """Record what an event sent, acknowledged and delivered; `made_up` indexes fake answers."""
         self.count += 1
         self._note_sent(event)
         self.latest = [*map(self._with_event_numbers, self._take_acknowledged(event, made_up))]
         for one in self.latest:
             range_id = one.said.segment_id.range_id
-            topic = self.of(range_id)
+            topic = self.topic_of(range_id)
             topic.batches.setdefault(range_id, []).append(one)
             for offset, record in enumerate(one.said.records, one.said.first):
                 topic.safe[record.key, record.value] += 1
@@ -260,7 +261,7 @@ class RunLog:
             self._note_consumed(event)
 
     def _with_event_numbers(self, one: AckedBatch) -> AckedBatch:
-        first_sent = self.of(one.said.segment_id.range_id).first_sent
+        first_sent = self.topic_of(one.said.segment_id.range_id).first_sent
         sent_at = min((first_sent.get((it.key, it.value), 0) for it in one.said.records), default=0)
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)
 
@@ -311,7 +312,7 @@ class RunLog:
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
             if isinstance(answer, replies.Records):
                 found = [Delivered(segment_id, each) for each in answer.records]
-                delivered = self.of(segment_id.range_id).delivered
+                delivered = self.topic_of(segment_id.range_id).delivered
                 delivered.setdefault(segment_id.range_id, {}).update(dict.fromkeys(found))
                 self.read_last += found
         if isinstance(event.reply, Page) and isinstance(event.reply.cursor, Cursor):
@@ -319,7 +320,7 @@ class RunLog:
             asked = as_cursor(event.args["cursor"])
             given = self.given.setdefault(range_id, {as_cursor(START)})
             if asked != cursor or asked in given:  # else the page only repeats a made-up cursor
-                cursors = self.of(range_id).cursors.setdefault(range_id, set())
+                cursors = self.topic_of(range_id).cursors.setdefault(range_id, set())
                 cursors.discard(asked)
                 cursors.add(cursor)
                 given.add(cursor)
@@ -330,6 +331,7 @@ def _lists_topic(view: View, topic: TopicName) -> bool:
 
 
 def _as_acked(segment_id: SegmentId, last: Offset, records: tuple[Record, ...]) -> Acknowledged:
+    """Return an acknowledged batch, with its records numbered so that the last is at `last`."""
     first = Offset(last - len(records) + 1)
     placed = tuple(replace(one, offset=Offset(at)) for at, one in enumerate(records, first))
     return Acknowledged(segment_id, first, last, placed)
@@ -369,7 +371,7 @@ class KeyQueues:
         found = ((each, self.now.log(each)) for each, _ in segments_in(self.now.plane, self.topic))
         return {segment_id: log for segment_id, log in found if log is not None}
 
-    def places(self) -> Iterator[tuple[Place, Record]]:
+    def placed_records(self) -> Iterator[tuple[Place, Record]]:
         """Yield each record in the primaries' logs, with its segment and offset."""
         for segment_id, log in self.logs.items():
             for record in log.records:
@@ -383,7 +385,7 @@ class KeyQueues:
                 records.setdefault(segment_id, []).append(Record(record.key, value, offset=offset))
         return {each: Copy(Offset(0), tuple(its), None) for each, its in records.items()}
 
-    def at(self, key: bytes | None) -> Queue:
+    def queue_of(self, key: bytes | None) -> Queue:
         """Return a key's queue: the records at the key's position in the keyspace, oldest first."""
         plane = self.now.plane
         blocks = blocks_in(plane, self.topic)
@@ -420,7 +422,7 @@ def acknowledged_in_queues(
             one = (Record(record.key, own.encode()),)
             found.append(Acknowledged(said.segment_id, said.first, said.last, one))
     others = Counter[Content]()
-    for place, record in queues.places() if is_whole else ():
+    for place, record in queues.placed_records() if is_whole else ():
         content = record.key, record.value
         if place not in queues.ids:
             others[content] += 1
@@ -428,7 +430,7 @@ def acknowledged_in_queues(
                 queues.ids[place] = first[content]
     by_id: dict[int, dict[bytes, list[Record]]] = {}
     for batch in found:
-        queue = queues.at(batch.records[0].key)
+        queue = queues.queue_of(batch.records[0].key)
         if id(queue) not in by_id:
             index = by_id[id(queue)] = {}
             for record in queue:
@@ -448,13 +450,13 @@ def queues_before_and_after(
     heard += [(it.segment_id, it.record) for some in topic.delivered.values() for it in some]
     known = {(segment_id, record.offset, record.value) for segment_id, record in heard}
     old, new, ids = KeyQueues(before, name), KeyQueues(after, name), dict[object, bytes]()
-    for place, record in old.places():
+    for place, record in old.placed_records():
         ids[*place, record.value] = str(len(ids)).encode()
         if (*place, record.value) in known:
             old.ids[place] = ids[*place, record.value]
-    for place, record in new.places():
+    for place, record in new.placed_records():
         if (*place, record.value) in known or (*place, record.value) not in ids:
             new.ids[place] = ids.setdefault((*place, record.value), str(len(ids)).encode())
     for key in dict.fromkeys(record.key for _, record in heard):
-        earlier = tuple(each for each in old.at(key) if each.key == key)
-        yield earlier, tuple(each for each in new.at(key) if each.key == key)
+        earlier = tuple(each for each in old.queue_of(key) if each.key == key)
+        yield earlier, tuple(each for each in new.queue_of(key) if each.key == key)

@@ -2,7 +2,7 @@
 
     judge = RunJudge(mode="raft")
     for event, before, after in steps:
-        for broken in judge.take(event, before, after):
+        for broken in judge.check_event(event, before, after):
             print(broken.invariant.__name__, broken.findings)
 
 An event is a call of a frontend (`Event`), or what a store or somebody else does (`OuterEvent`). A
@@ -136,6 +136,7 @@ def _invariants_due(
 
 
 def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
+    """Sort state checks before event checks, then by need of replicas, then by `TOLD`."""
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
     return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
 
@@ -162,7 +163,7 @@ class RunJudge:
         self.broken: set[Judgement] = set()
         self._asked = partial(_invariants_due, mode, frozenset(tempting))
 
-    def take(
+    def check_event(
         self,
         event: AnyEvent,
         before: Instant,
@@ -184,7 +185,7 @@ class RunJudge:
         states are checked.
         """
         state = RunState(self.history, after, event, before, is_made_up=bool(made_up))
-        state.follow(made_up)
+        state.record_event(made_up)
         is_judged = not is_opaque and (not made_up or event.call == "read_consume")
         events = [event, *also] if is_judged else [*also]
         earlier = RunState(self.history, before, event, before, is_made_up=bool(made_up))

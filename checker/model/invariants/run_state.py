@@ -88,8 +88,8 @@ class RunState(Queries):
         of_batches = ("batches", "spans", "past") if self.history.latest else ()
         return (*of_stores, *of_batches, *(("delivered", "consumers") if is_read else ()))
 
-    def follow(self, made_up: Collection[int]) -> None:
-        """Add this event to the history, and set `relisted`, `touched`, `shaken` and `doubled`."""
+    def record_event(self, made_up: Collection[int]) -> None:
+        """Add this event to the history, and note the ranges, segments and topics it changed."""
         history, old, new = self.history, self.before.plane, self.plane
         history.record_commands(self.event, old, new)
         self.gone = history.gone
@@ -100,7 +100,7 @@ class RunState(Queries):
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
                 history.record_listing(range_id, old, new)
-                if range_entry(old, range_id) is None and history.of(range_id).batches.get(
+                if range_entry(old, range_id) is None and history.topic_of(range_id).batches.get(
                     range_id
                 ):
                     self.shaken[range_id.topic] = range_id  # it is listed again
@@ -133,13 +133,13 @@ class RunState(Queries):
                     yield each
 
     def _count_new_records(self, segment_id: SegmentId) -> None:
-        """Count a primary's new records; add the topic to `doubled` if one is stored too often.
+        """Count a primary's new records, and note the topic if one is stored more than was sent.
 
         Also add the topic to `shaken` if its readable records changed in any other way than by an
         append at the end of the range.
         """
         range_id = segment_id.range_id
-        topic, log = self.history.of(range_id), self.now.log(segment_id)
+        topic, log = self.history.topic_of(range_id), self.now.log(segment_id)
         for each in (
             log.records[kept_prefix_length(self.before.log(segment_id), log) :] if log else ()
         ):
@@ -219,7 +219,9 @@ class RunState(Queries):
 
     def batches(self) -> Iterable[Acknowledged]:
         history = self.history
-        listed = (it for each in self.relisted for it in history.of(each).batches.get(each, ()))
+        listed = (
+            it for each in self.relisted for it in history.topic_of(each).batches.get(each, ())
+        )
         changed = {*self._segments}
         said = (it.said for it in listed)
         found = [it for it in said if it.segment_id in changed or not self.is_listed(it.segment_id)]
@@ -234,7 +236,7 @@ class RunState(Queries):
             if (
                 old is not None and (new is None or kept_prefix_length(old, new) < len(old.records))
             ) or not self._was_listed(each):
-                batches = history.of(each.range_id).batches.get(each.range_id, ())
+                batches = history.topic_of(each.range_id).batches.get(each.range_id, ())
                 found += [it for it in batches if it.said.segment_id == each]
         return [it.said for it in found if it.is_stored and self.is_listed(it.said.segment_id)]
 
@@ -246,14 +248,14 @@ class RunState(Queries):
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
         for one in self.history.latest:
             range_id = one.said.segment_id.range_id
-            topic = self.history.of(range_id)
+            topic = self.history.topic_of(range_id)
             if topic.is_overlapping(one) and self._has_topic(range_id.topic):
                 expired = (Expired(it.first, it.last) for it, *_ in topic.expired.get(range_id, ()))
                 found[range_id] = (*(each.said for each in topic.batches[range_id]), *expired)
         return found
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterator[Record]:
-        index = self.history.of(range_id).by_offset.get(range_id, {})
+        index = self.history.topic_of(range_id).by_offset.get(range_id, {})
         is_few = offsets.stop - offsets.start < len(index)
         for offset in offsets if is_few else filter(offsets.__contains__, index):
             for said, is_stored, *_ in index.get(offset, ()):
@@ -261,11 +263,11 @@ class RunState(Queries):
                     yield said.records[offset - said.first]
 
     def expired_end(self, range_id: RangeId) -> int:
-        expired = self.history.of(range_id).expired.get(range_id, ())
+        expired = self.history.topic_of(range_id).expired.get(range_id, ())
         return max((each.said.last + 1 for each in expired), default=0)
 
     def end(self, range_id: RangeId) -> Offset:
-        expired = self.history.of(range_id).expired_edges.get(range_id, 0)
+        expired = self.history.topic_of(range_id).expired_edges.get(range_id, 0)
         return Offset(max(super().end(range_id), expired))
 
     def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
@@ -301,7 +303,7 @@ class RunState(Queries):
         return [*self.history.read_last, *(it for it in earlier if it.segment_id in changed)]
 
     def delivered_in(self, range_id: RangeId) -> Iterable[Delivered]:
-        return self.history.of(range_id).delivered.get(range_id, ())
+        return self.history.topic_of(range_id).delivered.get(range_id, ())
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
         history, args = self.history, self.event.args
@@ -320,7 +322,7 @@ class RunState(Queries):
             if block is not None and cursor.source <= len(block.parents):
                 yield (*block.parents, range_id)[cursor.source], cursor
 
-    def promises(
+    def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterator[tuple[RangeId, CommittedPosition | None]]:
         for (its, range_id), (name, position) in self.history.topics[topic].promised.items():

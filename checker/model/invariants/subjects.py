@@ -70,7 +70,7 @@ class Subject(dict[str, Any]):
         value = self[key] = self.values_by_key[key](self)
         return value
 
-    def given(self, values: Mapping[str, object]) -> "Subject":
+    def bind(self, values: Mapping[str, object]) -> "Subject":
         """Set the values of some of the invariant's parameters for this item, and return it."""
         self.update(values)
         return self
@@ -128,7 +128,7 @@ def event_kind(event: AnyEvent) -> str:
     return event.call
 
 
-def whole_event(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
+def event_as_subject(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return the event as the only item to check, for invariants that concern no one range."""
     return (Subject(step, event),)
 
@@ -177,7 +177,7 @@ def each_placement(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     """Yield the replica set of each segment that a call registered, as an item to check."""
     for command, reply in commands_in(event):
         if isinstance(command, RegisterSegment) and isinstance(reply, replies.Ok):
-            yield Subject(step, event).given({"replica_set": command.replica_set})
+            yield Subject(step, event).bind({"replica_set": command.replica_set})
 
 
 def each_removed_copy(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
@@ -188,7 +188,7 @@ def each_removed_copy(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     if not brokers and segment is not None:
         brokers = [each for each in segment.replica_set if before.log(segment_id, each)]
     for broker in brokers:
-        yield Subject(step, event, segment_id.range_id, segment_id).given({"broker": broker})
+        yield Subject(step, event, segment_id.range_id, segment_id).bind({"broker": broker})
 
 
 def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
@@ -197,11 +197,11 @@ def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     Each item has the confirmed position, and the position at which the group would now resume.
     """
     after = step.after
-    for range_id, promised in after.promises(event.frontend, *event.args.values()):
+    for range_id, promised in after.confirmed_commits(event.frontend, *event.args.values()):
         block = range_entry(after.plane, range_id)
         if block is not None and block.state is vocabulary.State.ACTIVE:
             resumed = event.reply.get(range_id, START)
-            yield Subject(step, event, range_id).given({"promised": promised, "resumed": resumed})
+            yield Subject(step, event, range_id).bind({"promised": promised, "resumed": resumed})
 
 
 # States
@@ -216,7 +216,7 @@ def each_segment_group(step: StepEvents) -> Iterator[Subject]:
     """Yield each sequence of consecutive segments in a range, as an item to check."""
     for range_id in step.after.ranges():
         for row in step.after.segment_groups(range_id):
-            yield Subject(step, None, range_id).given({"listing": row})
+            yield Subject(step, None, range_id).bind({"listing": row})
 
 
 def _is_topic_active(state: Queries, topic: TopicName) -> bool:
@@ -233,7 +233,7 @@ def each_active_topic(step: StepEvents) -> Iterator[Subject]:
     """Yield each topic that accepts records, with its ranges, as an item to check."""
     for topic in step.after.topics():
         if _is_topic_active(step.after, topic):
-            yield Subject(step).given({"blocks": blocks_in(step.after.plane, topic)})
+            yield Subject(step).bind({"blocks": blocks_in(step.after.plane, topic)})
 
 
 def each_segment(step: StepEvents) -> Iterable[Subject]:
@@ -245,7 +245,7 @@ def each_added_replica(step: StepEvents) -> Iterator[Subject]:
     """Yield each replica that was added to a segment after its seal, as an item to check."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
-            yield Subject(step, None, each.range_id, each).given({"broker": broker})
+            yield Subject(step, None, each.range_id, each).bind({"broker": broker})
 
 
 def _batch_subject(step: StepEvents, batch: Acknowledged) -> Subject:
@@ -277,47 +277,47 @@ def each_key_position(step: StepEvents) -> Iterator[Subject]:
         listed = metadata_of(after.plane, topic).topics.get(topic)
         for record in batch.records if listed is not None else ():
             position = after.position(record.key, listed.keyspace_size)  # type: ignore[union-attr]
-            yield _batch_subject(step, batch).given({"position": position})
+            yield _batch_subject(step, batch).bind({"position": position})
 
 
 def each_batch_with_queue(step: StepEvents) -> Iterator[Subject]:
     """Yield each acknowledged batch, with all records of its key in order, as an item to check."""
     for batch, queue in step.after.batches_with_queues():
-        yield _batch_subject(step, batch).given({"standing": queue})
+        yield _batch_subject(step, batch).bind({"standing": queue})
 
 
 def each_range_with_batches(step: StepEvents) -> Iterator[Subject]:
     """Yield each range, with all batches ever acknowledged in it, as an item to check."""
     for range_id, batches in step.after.batches_by_range().items():
-        yield Subject(step, None, range_id).given({"batches": batches})
+        yield Subject(step, None, range_id).bind({"batches": batches})
 
 
 def each_batch_pair(step: StepEvents) -> Iterator[Subject]:
     """Yield each pair of acknowledged batches in the same range, as an item to check."""
     for range_id, batches in step.after.batches_by_range().items():
         for one, other in combinations([it for it in batches if isinstance(it, Acknowledged)], 2):
-            yield Subject(step, None, range_id).given({"one": one, "other": other})
+            yield Subject(step, None, range_id).bind({"one": one, "other": other})
 
 
 def each_range_with_records(step: StepEvents) -> Iterator[Subject]:
     """Yield each range, with all records ever acknowledged in it, as an item to check."""
     for range_id in step.after.written_ranges():
         records = tuple(step.after.acknowledged(range_id, range(-ENDLESS, ENDLESS)))
-        yield Subject(step, None, range_id).given({"acknowledged": records})
+        yield Subject(step, None, range_id).bind({"acknowledged": records})
 
 
 def each_delivered(step: StepEvents) -> Iterator[Subject]:
     """Yield each record that was delivered to a consumer, as an item to check."""
     for each in step.after.delivered():
         subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
-        yield subject.given({"delivered": each})
+        yield subject.bind({"delivered": each})
 
 
 def each_cursor(step: StepEvents) -> Iterator[Subject]:
     """Yield each consumer's cursor, with the end of its range, as an item to check."""
     for source, cursor in step.after.cursors():
         if range_entry(step.after.plane, source) is not None:
-            yield Subject(step, None, source).given(
+            yield Subject(step, None, source).bind(
                 {"cursor": cursor, "end": step.after.end(source)}
             )
 
@@ -326,13 +326,13 @@ def each_frontend_range(step: StepEvents) -> Iterator[Subject]:
     """Yield each pair of a frontend and a range in its view, as an item to check."""
     for front in step.after.fronts():
         for each in ranges_in(front.view):
-            yield Subject(step, None, each).given({"seen": projection.seen_by(front, each)})
+            yield Subject(step, None, each).bind({"seen": projection.seen_by(front, each)})
 
 
 # Changes
 
 
-def whole_step(step: StepEvents) -> Iterable[Subject]:
+def step_as_subject(step: StepEvents) -> Iterable[Subject]:
     """Return the whole step as the only item for an invariant to check."""
     return (Subject(step),)
 
@@ -342,20 +342,20 @@ def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
-            yield Subject(step).given({"before: Blocks": before, "after: Blocks": after})
+            yield Subject(step).bind({"before: Blocks": before, "after: Blocks": after})
 
 
 def each_changed_copy(step: StepEvents) -> Iterator[Subject]:
     """Yield each copy of a segment, as it is before and after the step, as an item to check."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
-        yield Subject(step).given({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
+        yield Subject(step).bind({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
 
 
 def each_changed_queue(step: StepEvents) -> Iterator[Subject]:
     """Yield each key's ordered records, before and after the step, as an item to check."""
     for range_id, before, after in step.after.changed_queues():
-        yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
+        yield Subject(step, None, range_id).bind({"before: Queue": before, "after: Queue": after})
 
 
 # Questions that a search asks in every state, because they change nothing
@@ -368,6 +368,7 @@ def _query_subject(
     reply: object,
     **args: Any,  # noqa: ANN401
 ) -> Subject:
+    """Return an item to check whose event is the read-only `call` of `front`, with `reply`."""
     return Subject(step, Event("", call, args, (), reply, front, front), args.get("range"))
 
 
@@ -419,10 +420,7 @@ def _store_reader(
 
 
 def ask_for_records(step: StepEvents) -> Iterator[Subject]:
-    """Read each range at every offset up to the frontend's counter, and yield the results.
-
-    Each result is one item for an invariant to check.
-    """
+    """Read each range at every offset up to the frontend's counter; yield each result to check."""
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()
@@ -434,7 +432,7 @@ def ask_for_records(step: StepEvents) -> Iterator[Subject]:
                 asked = _query_subject(
                     step, front, "read", reply, range=each, offset=offset, max=ONE
                 )
-                yield asked.given(stretch)
+                yield asked.bind(stretch)
 
 
 def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
@@ -456,7 +454,7 @@ def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
                     break
                 pages.append(page)
                 cursor = page.cursor
-            yield Subject(step, None, each).given({"pages": pages, "stretch": stretch})
+            yield Subject(step, None, each).bind({"pages": pages, "stretch": stretch})
 
 
 def stored_history(state: Queries, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:

@@ -243,7 +243,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
             subjects.each_changed_topic, ("control",), ("before: Blocks", "after: Blocks")
         ),
         "before: Listing": Each(subjects.each_range, ("control",)),
-        "before: Catalog": Each(subjects.whole_step, ("control",)),
+        "before: Catalog": Each(subjects.step_as_subject, ("control",)),
     },
     "event": {
         "replica_set": Each(subjects.each_placement, (), ("replica_set",)),
@@ -289,6 +289,7 @@ def from_argument(name: str, default: object = None, *needs: Need) -> ArgumentSo
 
 
 def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, Listing, Seen]:
+    """Return the ranges and segments of the checked topic, and the frontend's range state."""
     topic = it.range_id.topic
     plane = state.plane
     return blocks_in(plane, topic), segments_in(plane, topic), seen_by(front, it.range_id)
@@ -359,7 +360,9 @@ def _page_with_records(it: Subject) -> Passage:
     sources, asked = sources_of(event.before, it.range_id), event.args["cursor"]
     if as_cursor(asked).source >= len(sources):
         raise NoValueError  # no page has ever answered such a cursor
-    stream = it.before.stream(event.before, it.range_id, as_cursor(asked), as_cursor(page.cursor))
+    stream = it.before.records_between(
+        event.before, it.range_id, as_cursor(asked), as_cursor(page.cursor)
+    )
     passed = ideal.passed(tuple(stream), asked, page.cursor)
     return Passage(sources, asked, event.args["max"], page, passed)
 
@@ -393,7 +396,7 @@ def _stored_records(it: Subject) -> object:
 
 
 def _domain_violations(it: Subject) -> object:
-    """Return a frontend's count, by topic, of the segments that span too few failure domains.
+    """Return the frontend's count, by topic, of segments in too few failure domains.
 
     A search asks the frontend for it after the call.
     """
@@ -405,7 +408,7 @@ def _domain_violations(it: Subject) -> object:
 
 
 def _from_reads(*, name: str) -> ArgumentSource:
-    """Declare an invariant's argument that is the pending reads in the event's argument `name`."""
+    """Declare an invariant's argument: the pending reads that the event holds under `name`."""
     return of_call(lambda it: tuple(map(as_viewed, it.event.args[name])), "reads")
 
 
@@ -441,8 +444,8 @@ VALUES: Mapping[str, ArgumentSource] = {
     "plane": of_call(lambda it: catalog_of(it.after.plane), "control"),
     "before: Catalog": of_call(lambda it: catalog_of(it.before.plane), "control"),
     "after: Catalog": of_call(lambda it: catalog_of(it.after.plane), "control"),
-    "before: Catalog | None": of_call(lambda it: _if_commanded(it, "before: Catalog")),
-    "after: Catalog | None": of_call(lambda it: _if_commanded(it, "after: Catalog")),
+    "before: Catalog | None": of_call(lambda it: _value_if_commanded(it, "before: Catalog")),
+    "after: Catalog | None": of_call(lambda it: _value_if_commanded(it, "after: Catalog")),
     "before: everything": of_range(
         lambda it: _topic_data(it.before, it.event.before, it), "control"
     ),
@@ -524,7 +527,7 @@ TYPES: Mapping[object, str] = {
 """For each type of an invariant's parameter, the name that the keys of `VALUES` use for it."""
 
 
-def _if_commanded(it: Subject, key: str) -> object:
+def _value_if_commanded(it: Subject, key: str) -> object:
     """Return the argument named `key` if the call sent a command, and otherwise None."""
     return it[key] if effects_of(it.event, "command") else None
 
@@ -594,10 +597,7 @@ def _is_fresh_primary_answer(it: Subject) -> bool:
 
 
 def _has_read_no_migration(it: Subject) -> bool:
-    """Return whether a refresh's read of the control plane shows no migrating topic.
-
-    This matters because a migrating topic accepts no command.
-    """
+    """Return whether a refresh read no migrating topic, which would accept no command."""
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
 
@@ -619,10 +619,7 @@ def _may_roll(it: Subject) -> bool:
 
 
 def _is_not_garbled(it: Subject) -> bool:
-    """Return whether none of a call's commands got a malformed (`Unexpected`) reply.
-
-    The invariant covers only successes and refusals.
-    """
+    """Return whether none of a call's commands got a malformed (`Unexpected`) reply."""
     return not any(isinstance(reply, replies.Unexpected) for _, reply in commands_in(it.event))
 
 

@@ -127,7 +127,11 @@ class _BrokerAppend:
         """Yield the normal append step and, if allowed, a fault in which followers miss it."""
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
-        reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
+        reads, name, sent = (
+            (*writes, *brokers),
+            f"{slot} reaches {self.place}",
+            {slot: self.is_sent_here},
+        )
         yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
         if self.world.may(FaultKind.MISS):
             label = f"{name} short"
@@ -135,7 +139,7 @@ class _BrokerAppend:
                 label, "append short", reads, writes, self.deliver_to_some, sent, makes=APPEND
             )
 
-    def takes(self, slot: Hashable) -> bool:
+    def is_sent_here(self, slot: Hashable) -> bool:
         """Return whether a batch is on its way to the segment."""
         return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
 
@@ -230,7 +234,9 @@ class _BrokerFence:
         """Yield the fence's two steps: one for a broker that is up, and one if it is down."""
         slot, copy = f"{self.name}/s{self.seq}", copy_name(self.broker, self.seq)
         reads, up = (slot, copy, self.broker), {slot: self.is_for_broker, self.broker: is_up}
-        yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up, makes=FENCE)
+        yield step(
+            f"{slot} closes {copy}", "close", reads, reads[:2], self.deliver_fence, up, makes=FENCE
+        )
         name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
         reads = (self.name, slot, self.broker)
         yield step(
@@ -241,7 +247,7 @@ class _BrokerFence:
         """Return whether the fence is on its way to the broker."""
         return fence is not None and fence.closed is None and fence.roll.primary == self.broker
 
-    def close(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
+    def deliver_fence(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
         """Fence the broker's copy of the segment, and put the answer on its way back."""
         calls, held = Recorder(self.rules, self.name), copy or Log(fence.roll.start_offset)
         log, end, byte_size = fence_log(calls, fence.roll.segment_id, held, broker=self.broker)
@@ -256,10 +262,7 @@ class _BrokerFence:
 
 
 def read_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps in which a consumer reads a segment's copy through a frontend.
-
-    The frontend chooses the copy by its own view.
-    """
+    """Yield the steps in which a consumer reads the copy that its frontend's view chooses."""
     for seq in range(world.segments if world.reads else 0):
         copies = (copy_name(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
@@ -292,7 +295,9 @@ class _Consume:
         logs, ups = halves_by_broker(self.world.brokers, parts)
         held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
 
-        def read(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+        def read_from_broker(
+            broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
+        ) -> ReadReply:
             if segment_id != self.segment_id:
                 raise _OtherSegmentError
             asked.append(broker)
@@ -303,7 +308,7 @@ class _Consume:
 
         calls = Recorder(self.rules, self.world.frontends[0])
         try:
-            page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read)
+            page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read_from_broker)
         except _OtherSegmentError:
             return ()
         if not isinstance(page, Page) or not page.records:

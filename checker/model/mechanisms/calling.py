@@ -132,32 +132,42 @@ class _CallSteps:
         if isinstance(self.order, Members | Racks | Sweep):
             rule_name = "sweep" if isinstance(self.order, Sweep) else "member"
             yield step(
-                f"{slot} is called", rule_name, told[:2], told[:2], self.hear, due, makes=[call]
+                f"{slot} is called",
+                rule_name,
+                told[:2],
+                told[:2],
+                self.call_locally,
+                due,
+                makes=[call],
             )
             return
         rule_name = "open" if isinstance(self.order, Open) else "command"
         reads = (*told, *((f"{name}.reads",) if name in self.world.readers else ()))
-        yield step(f"{slot} is called", rule_name, reads, reads, self.call, due, makes=[call])
+        yield step(
+            f"{slot} is called", rule_name, reads, reads, self.call_answered, due, makes=[call]
+        )
         if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
             unheard = f"{rule_name} unheard"
             makes = unanswered_names(call)
-            yield fault(f"{slot} is unheard", unheard, told, told, self.unheard, due, makes=makes)
+            yield fault(
+                f"{slot} is unheard", unheard, told, told, self.call_unanswered, due, makes=makes
+            )
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
             title = f"{slot} is late"
             kind = f"{rule_name} late"
-            yield fault(title, kind, late, late, self.late, free, makes=unanswered_names(call))
+            yield fault(title, kind, late, late, self.call_late, free, makes=unanswered_names(call))
 
-    def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
+    def call_answered(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Make the call; its commands reach the control plane and are answered."""
         (called, told, now), calls = self._make_call(front, ControlPlane(self.rules, view))
         since = tuple(command for command, reply in told.heard if is_ok(reply))
         end = f": {told.reply.name}" if isinstance(told.reply, Refusal) else ""
-        begun = (each.after(since) for each in reads)
+        begun = (each.with_commands(since) for each in reads)
         label = f"{self.name} {describe(self.order)}{end}"
         return [done(label, (called, told, now, *begun), calls)]
 
-    def unheard(self, front: Frontend, _: None, view: View) -> Outcomes:
+    def call_unanswered(self, front: Frontend, _: None, view: View) -> Outcomes:
         """Return the outcomes in which the call's command, or only its answer, is lost."""
         outcomes = []
         for kind, delivery in (
@@ -170,7 +180,7 @@ class _CallSteps:
                 outcomes.append(done(label, values, calls))
         return outcomes
 
-    def late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
+    def call_late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
         """Make the call, but stop waiting for its command, which may still arrive later."""
         values, calls = self._make_call(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
@@ -179,7 +189,7 @@ class _CallSteps:
         label = f"{self.name} gives up to hear of: {describe(command)}"
         return [done(label, (*values, command), calls)]
 
-    def hear(self, front: Frontend, _: None) -> Outcomes:
+    def call_locally(self, front: Frontend, _: None) -> Outcomes:
         """Make a call that sends no command to the control plane."""
         (called, told, _view), calls = self._make_call(front, ControlPlane(self.rules, front.view))
         return [done(f"{self.name} {describe(self.order)}", (called, told), calls)]
@@ -257,15 +267,17 @@ class _Land:
 
 def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps that begin and finish concurrent refreshes, or restart a frontend."""
-    for name in world.readers if world.is_commanded else ():
+    for name in world.readers if world.is_calls_only else ():
         reads, refresh = f"{name}.reads", _ConcurrentRefresh(rules, name)
-        free, seen = {reads: world.may_begin}, (reads, "control")
+        free, seen = {reads: world.may_begin_read}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
-        yield step(f"{name} begins to read", "read", seen, (reads,), refresh.read, free)
+        yield step(f"{name} begins to read", "read", seen, (reads,), refresh.begin_read, free)
         makes = with_unanswered("refresh")
         yield step(f"{name} refreshes", "install", told, told, refresh.install, makes=makes)
         if world.may(FaultKind.UNREAD):
-            yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)
+            yield fault(
+                f"{name} reads a part", "read part", seen, (reads,), refresh.read_part, free
+            )
         if world.may(FaultKind.RESTART):
             both = (name, reads)
             known = (name, *seen)
@@ -281,11 +293,11 @@ class _ConcurrentRefresh:
     rules: Rules
     name: str
 
-    def read(self, reads: Reads, view: View) -> Outcomes:
+    def begin_read(self, reads: Reads, view: View) -> Outcomes:
         """Begin a refresh by reading the control plane; the result may be stale when used."""
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
-    def part(self, reads: Reads, view: View) -> Outcomes:
+    def read_part(self, reads: Reads, view: View) -> Outcomes:
         """Begin a read of the control plane that lacks one shard; one outcome for each shard."""
         label = f"{self.name} reads the control plane, and"
         blank = {vnode: view.vnodes.set(vnode, Metadata()) for _, vnode in view.ring}
@@ -347,7 +359,7 @@ def initial_call_state(world: World) -> dict[str, Hashable]:
 P, Q, R = vocabulary.PolicyName("p"), vocabulary.PolicyName("q"), vocabulary.PolicyName("r")
 
 
-def at(offset: int) -> Commit:
+def commit_at(offset: int) -> Commit:
     """Return the `Commit` call that commits the consumer group's position at this offset."""
     return Commit(vocabulary.Cursor(0, vocabulary.Offset(offset)))
 
@@ -371,11 +383,13 @@ SEAL = SealSegment(segment_of(0), vocabulary.Count(1), vocabulary.ByteSize(1), N
 
 COMMANDED: Mapping[str, World] = {
     "journal": commanded(
-        orders=((Create(), at(1), Bind(P)), (Create(bits=2), at(2))),
+        orders=((Create(), commit_at(1), Bind(P)), (Create(bits=2), commit_at(2))),
         operator=(BindTopicPolicy(TOPIC, Q),),
         faults=1,
         kinds=frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED}),
-        further=commanded(orders=((at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)),
+        further=commanded(
+            orders=((commit_at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)
+        ),
     ),
     "refresh": commanded(
         orders=((Create(), Open(OTHER)), (Delete(segment_of(0)), Open())),
@@ -410,12 +424,13 @@ COMMANDED: Mapping[str, World] = {
         ),
     ),
     "heal": commanded(
-        orders=((Open(), Heal((MOVE, SEAL)), Heal((MOVE,))), (Open(), at(1))),
+        orders=((Open(), Heal((MOVE, SEAL)), Heal((MOVE,))), (Open(), commit_at(1))),
         operator=(SEAL,),
         faults=1,
         kinds=frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED}),
         further=commanded(
-            orders=((at(2),), (Delete(segment_of(0)),)), operator=(DeleteSegment(segment_of(0)),)
+            orders=((commit_at(2),), (Delete(segment_of(0)),)),
+            operator=(DeleteSegment(segment_of(0)),),
         ),
     ),
     "repairs": commanded(
@@ -432,18 +447,22 @@ COMMANDED: Mapping[str, World] = {
         further=commanded(orders=((),), operator=(BindTopicPolicy(TOPIC, P),)),
     ),
     "unread": commanded(
-        orders=((at(1), Bind(P)), (at(2),)),
+        orders=((commit_at(1), Bind(P)), (commit_at(2),)),
         refreshes=(2, 0),
         faults=1,
         kinds=frozenset({FaultKind.UNREAD}),
-        further=commanded(orders=((at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)),
+        further=commanded(
+            orders=((commit_at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)
+        ),
     ),
     "replayed": commanded(orders=((Open(), Sweep()),), operator=(SEAL,), refreshes=(1,)),
     "positions": commanded(
-        orders=((at(1),),), operator=(DeleteTopic(TOPIC), CreateTopic(TOPIC, 1)), refreshes=(1,)
+        orders=((commit_at(1),),),
+        operator=(DeleteTopic(TOPIC), CreateTopic(TOPIC, 1)),
+        refreshes=(1,),
     ),
     "lateness": commanded(
-        orders=((at(1),), (at(2),)),
+        orders=((commit_at(1),), (commit_at(2),)),
         refreshes=(0, 0),
         faults=1,
         kinds=frozenset({FaultKind.LATENESS}),

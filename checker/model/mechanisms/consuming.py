@@ -56,7 +56,7 @@ RESUME = ("committed_offsets",)
 
 def consumer_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of the consumer and of the frontend that it reads from."""
-    if not world.is_read:
+    if not world.has_consumer:
         return
     reader, troubles = _ConsumerRules(world, rules), world.troubles
     idle, busy = {"c1": awaits_no_page}, {"c1": awaits_page}
@@ -69,7 +69,9 @@ def consumer_steps(world: World, rules: Rules) -> Iterator[Step]:
     yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.receive_page, busy)
     yield step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh, makes=REFRESH + RECOVER)
     if world.future.shapes or world.future.own:
-        yield step("c1 moves", "move", ("f1", "c1"), ("c1",), reader.move, idle, makes=RESUME)
+        yield step(
+            "c1 moves", "move", ("f1", "c1"), ("c1",), reader.move_to_child, idle, makes=RESUME
+        )
     if not world.is_recovered_at_once:
         yield step("f1 recovers", "recover", stored, ("f1",), reader.recover, makes=RECOVER)
     if troubles.restarts:
@@ -148,7 +150,7 @@ class _ConsumerRules:
             case _:
                 return [Outcome("c1 hears of an error", (replace(consumer, asked=None),))]
 
-    def move(self, front: Frontend, consumer: Consumer) -> Outcomes:
+    def move_to_child(self, front: Frontend, consumer: Consumer) -> Outcomes:
         """Move the consumer from a range that was split or merged to one of its child ranges.
 
         The frontend's view must already list that child.
@@ -212,7 +214,7 @@ class _ConsumerRules:
     def resume(
         self, front: Frontend, consumer: Consumer, _view: View, troubles: Troubles
     ) -> Outcomes:
-        """Restart the consumer from its last committed cursor, if it may still crash."""
+        """Crash the consumer and resume at its committed cursor, if the budget has a crash left."""
         if not troubles.crashes:
             return ()
         calls = self._recorder()

@@ -130,7 +130,7 @@ class _DutySteps:
         """Return an event recorder for the frontend that the coordinator runs on."""
         return Recorder(self.rules, self.world.coordinator)
 
-    def busy(self, kind: type[Pass]) -> Conditions:
+    def when_busy(self, kind: type[Pass]) -> Conditions:
         """Return a step condition: the coordinator has a job of type `kind` on this segment."""
         return {"coordinator": partial(self._is_job_on_segment, kind)}
 
@@ -149,7 +149,11 @@ class _DutySteps:
         In one step all commands are answered. In the other a command or its answer is lost, and a
         later job finds the unfinished work again.
         """
-        name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
+        name, parts, busy = (
+            f"{self.place}: {rule_name}",
+            (*self.own, "control"),
+            self.when_busy(kind),
+        )
         send = _CommandSender(self.rules, self.world.coordinator, decide, finish)
         makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
         yield step(name, rule_name, parts, parts, send.send_answered, busy, makes=makes)
@@ -193,6 +197,7 @@ class _CommandSender:
     def _send_commands(
         self, held: Pass, front: Frontend, commands: tuple[Command, ...], plane: ControlPlane
     ) -> Outcome:
+        """Send the commands as a heal; return the outcome with what remains of the job `held`."""
         calls = Recorder(self.rules, self.name)
         healed, reply = calls.apply_heal_reply(front, commands, plane.tell)
         fate = Ok() if plane.delivery is Delivery.ANSWERED else Failed(plane.delivery.value)
@@ -216,14 +221,20 @@ class _FailoverDuty(_DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield the steps of a failover, in the order in which they happen."""
         place, own, brokers = self.place, self.own, self.world.brokers
-        reads, busy = (*own, "control", *brokers), self.busy(FailingOver)
+        reads, busy = (*own, "control", *brokers), self.when_busy(FailingOver)
         yield step(
-            f"{place} is to fail over", "find dead", reads, own, self.find_dead, IDLE, makes=BEGIN
+            f"{place} is to fail over",
+            "find dead",
+            reads,
+            own,
+            self.begin_if_dead,
+            IDLE,
+            makes=BEGIN,
         )
         if self.rules.is_shut is not ignore_fenced_followers:
             seen = (*reads, *self.copies.values())
             yield step(
-                f"{place} is shut", "find shut", seen, own, self.find_fenced, IDLE, makes=BEGIN
+                f"{place} is shut", "find shut", seen, own, self.begin_if_fenced, IDLE, makes=BEGIN
             )
         if self.world.may(FaultKind.SUSPICION):
             yield fault(f"{place}: suspect", "suspect", reads, own, self.suspect, IDLE, makes=BEGIN)
@@ -241,9 +252,9 @@ class _FailoverDuty(_DutySteps):
         yield step(f"{place} is given up", "give up", (*own, *brokers), own[:1], self.give_up, busy)
         if self.world.may(FaultKind.BREAK):
             yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.abandon, busy)
-        yield from self.sending_steps("decide", FailingOver, self.decide)
+        yield from self.sending_steps("decide", FailingOver, self.plan_commands)
 
-    def begin(
+    def begin_failover(
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
     ) -> Outcomes:
         """[HEA-8, HEA-25] Read the control plane, and begin a failover of the segment if possible.
@@ -265,11 +276,11 @@ class _FailoverDuty(_DutySteps):
         calls.add_outer("failover_candidates", segment=self.segment_id, asking=begun.asking)
         return [done(label, (begun, installed), calls)]
 
-    def find_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
+    def begin_if_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Begin a failover if the segment's primary is down."""
-        return self.begin(front, view, self.live_brokers(ups))
+        return self.begin_failover(front, view, self.live_brokers(ups))
 
-    def find_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
+    def begin_if_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
         """Begin a failover without the primary, if fenced followers block the segment."""
         ups, copies = halves_by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
@@ -277,7 +288,7 @@ class _FailoverDuty(_DutySteps):
         if segment is None or not self.rules.is_shut(segment.replica_set, there):
             return ()
         live = [each for each, is_up in ups.items() if is_up and each != segment.replica_set[0]]
-        return self.begin(front, view, live)
+        return self.begin_failover(front, view, live)
 
     def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Begin a failover in which one live broker is wrongly presumed dead."""
@@ -285,7 +296,9 @@ class _FailoverDuty(_DutySteps):
         return [
             relabel(found, f"{doubted} is taken for dead, and {found.label}", found.values)
             for doubted in live
-            for found in self.begin(front, view, [each for each in live if each != doubted])
+            for found in self.begin_failover(
+                front, view, [each for each in live if each != doubted]
+            )
         ]
 
     def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
@@ -293,12 +306,12 @@ class _FailoverDuty(_DutySteps):
         return [
             relabel(found, f"the copy at {broker} is reported, and {found.label}", found.values)
             for broker in self.world.brokers
-            for found in self.begin(front, view, self.live_brokers(ups), (broker,))
+            for found in self.begin_failover(front, view, self.live_brokers(ups), (broker,))
         ]
 
     def fence(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
         """Fence a broker's copy and record its end, if the failover still awaits that broker."""
-        if not held.waits_for(broker):
+        if not held.is_waiting_for(broker):
             return ()
         calls, log = self.recorder(), copy or Log(held.start)
         log, end, byte_size = fence_log(
@@ -316,7 +329,7 @@ class _FailoverDuty(_DutySteps):
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
         """Give up a failover that awaits a stopped broker, or whose segment is not active."""
         down = {*held.asked} - {*self.live_brokers(ups)}
-        if is_active(front, self.segment_id) and not any(map(held.waits_for, down)):
+        if is_active(front, self.segment_id) and not any(map(held.is_waiting_for, down)):
             return ()
         return [Outcome(f"the failover of {self.place} is given up", (None,))]
 
@@ -324,7 +337,7 @@ class _FailoverDuty(_DutySteps):
         """Abandon the failover: the coordinator moves to another node, or stops waiting."""
         return [Outcome(f"the failover of {self.place} breaks off", (None,))]
 
-    def decide(self, held: FailingOver, front: Frontend) -> tuple[Command, ...]:
+    def plan_commands(self, held: FailingOver, front: Frontend) -> tuple[Command, ...]:
         """[HEA-9, HEA-10, HEA-11, HEA-12] Return the failover's commands for the answers so far."""
         metadata, answers = metadata_of(front.view, TOPIC), {self.segment_id: held.answers}
         failed = tuple((self.segment_id, broker) for broker in held.failed)
@@ -339,9 +352,9 @@ class _Replacement(_DutySteps):
         reads = (*self.own, "control")
         title = f"{self.place} is moved"
         makes = REFRESH + HEAL
-        yield fault(title, "replace", reads, reads[1:], self.replace, IDLE, makes=makes)
+        yield fault(title, "replace", reads, reads[1:], self.change_replicas, IDLE, makes=makes)
 
-    def replace(self, _: None, front: Frontend, view: View) -> Outcomes:
+    def change_replicas(self, _: None, front: Frontend, view: View) -> Outcomes:
         """Give an active segment other replicas; one outcome for each allowed replica set."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
@@ -375,7 +388,7 @@ class _OrphanedFence(_DutySteps):
         makes = (*REFRESH, "store_probe")
         yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE, makes=makes)
         yield from self.sending_steps("adopt", Probed, self.seal_commands)
-        busy = self.busy(Probed)
+        busy = self.when_busy(Probed)
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
 
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
@@ -467,7 +480,7 @@ class _Removal(_DutySteps):
         calls.add_outer("store_drop", segment=self.segment_id, broker=broker)
         return done(label, (left, self.rules.remove(copy)), calls)
 
-    def is_awaited(self, slots: Sequence[Hashable]) -> bool:
+    def must_await_batch(self, slots: Sequence[Hashable]) -> bool:
         """Return whether removal must wait for a batch that is on its way to the segment."""
         return not self.world.is_late and any(
             isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id for slot in slots
@@ -487,8 +500,10 @@ class _SelfHealing(_Removal):
         """Yield the steps that replace a dead replica, in the order in which they happen."""
         place, own, brokers = self.place, self.own, self.world.brokers
         seen = (*own, "control", *brokers)
-        yield step(f"{place} is short", "find short", seen, own, self.find, IDLE, makes=REFRESH)
-        writes, busy = ("coordinator", *self.copies.values()), self.busy(Healing)
+        yield step(
+            f"{place} is short", "find short", seen, own, self.begin_heal, IDLE, makes=REFRESH
+        )
+        writes, busy = ("coordinator", *self.copies.values()), self.when_busy(Healing)
         reads = (*writes, *brokers)
         yield step(
             f"{place} is copied", "copy", reads, writes, self.copy, busy, makes=["store_copy"]
@@ -502,7 +517,7 @@ class _SelfHealing(_Removal):
             yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
             yield self.skip_step(broker, f"{copy} is not there")
 
-    def find(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
+    def begin_heal(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """[HEA-27, HEA-28] Refresh, and begin to heal the sealed segment if a replica is dead."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
@@ -536,10 +551,7 @@ class _SelfHealing(_Removal):
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
     def remaining_work(self, held: Healing, reply: CommandReply) -> Pass:
-        """[HEA-7] Return the work that remains after the command that records the new replica.
-
-        If `reply` allows it, the old copy is still to be deleted. Otherwise the result is None.
-        """
+        """[HEA-7] Return the job of deleting the old copy if `reply` allows that; else None."""
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
@@ -553,7 +565,7 @@ class _SelfHealing(_Removal):
         self, broker: Broker, _: Pass, copy: Copy, _is_up: bool, _view: View, *slots: Hashable
     ) -> Outcomes:
         """[HEA-7] Delete a former replica's copy, unless it must wait for a batch in transit."""
-        if self.is_awaited(slots):
+        if self.must_await_batch(slots):
             return ()
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
         return [self.removal_outcome(label, None, broker, copy)]
@@ -580,9 +592,15 @@ class _Retention(_Removal):
     def steps(self) -> Iterator[Step]:
         """Yield the steps that remove an expired segment, in the order in which they happen."""
         place, own, slots = self.place, self.own, self.world.batch_variables
-        listed, busy = (*own, "control", "expired"), self.busy(Expiring)
+        listed, busy = (*own, "control", "expired"), self.when_busy(Expiring)
         yield step(
-            f"{place} expires", "expire", (*listed[:3], *slots), own, self.find, IDLE, makes=REFRESH
+            f"{place} expires",
+            "expire",
+            (*listed[:3], *slots),
+            own,
+            self.begin_expiry,
+            IDLE,
+            makes=REFRESH,
         )
         title = f"{place} is delisted"
         read = (*listed, *slots)
@@ -590,15 +608,15 @@ class _Retention(_Removal):
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control")
             up = {**self.removal_condition(broker), broker: is_up}
-            remove = partial(self.remove, broker)
+            remove = partial(self.remove_copy, broker)
             yield step(
                 f"{copy} is removed", "remove copy", reads, reads[:2], remove, up, makes=DROP
             )
             yield self.skip_step(broker, f"{copy} stays")
 
-    def find(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
+    def begin_expiry(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
         """[HEA-19, HEA-20] Begin to remove the segment if it has expired and awaits no batch."""
-        if self.is_awaited(slots):
+        if self.must_await_batch(slots):
             return ()
         calls = self.recorder()
         installed = calls.install(front, view)
@@ -626,10 +644,10 @@ class _Retention(_Removal):
         label = f"the coordinator removes {self.place}"
         return [done(label, (left, removed, plane.view, gone), calls)]
 
-    def remove(
+    def remove_copy(
         self, broker: Broker, held: Expiring, copy: Copy, _is_up: bool, _view: View
     ) -> Outcomes:
-        """[HEA-23] Remove a copy, once the control plane does not list the segment any more."""
+        """[HEA-23] Remove a broker's copy of the expired segment, and strike it from the job."""
         label = f"{broker} removes its copy of {self.place}"
         return [self.removal_outcome(label, held.without(broker), broker, copy)]
 

@@ -70,10 +70,7 @@ class FenceCoreSize:
 
 
 def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool = False) -> Model:
-    """Return the FenceCore model for the given numbers of frontends, segments and batches.
-
-    `segments` is the maximum number of segments. `batches` is the number for each frontend.
-    """
+    """Return the FenceCore model: at most `segments` segments, and `batches` for each frontend."""
     size = FenceCoreSize(frontends, segments, batches, has_defect)
     return Model(
         name=f"fencecore {frontends} {segments} {batches}" + " with its defect" * has_defect,
@@ -147,12 +144,15 @@ def _initial_state(size: FenceCoreSize) -> dict[str, Hashable]:
 
 
 def _steps(size: FenceCoreSize) -> Iterator[Step]:
+    """Yield every step of FenceCore: those of frontends and stores, then the message losses."""
     batches, most = size.batches, (size.batches, size.segments)
     for f in range(size.frontends):
         step = partial(_step, f, 0)
         planned = "cached sent view next"
-        yield step("f{f} adopts", "adopt", planned, "cached next", partial(adopt, f, batches))
-        rule = partial(register, f, most)
+        yield step(
+            "f{f} adopts", "adopt", planned, "cached next", partial(adopt_active, f, batches)
+        )
+        rule = partial(open_segment, f, most)
         yield step("f{f} registers", "register", f"{planned} cp", "cp view cached", rule)
         seen = "view cp cached next"
         yield step("f{f} refreshes", "refresh", seen, "view cached next", partial(refresh, f))
@@ -160,18 +160,18 @@ def _steps(size: FenceCoreSize) -> Iterator[Step]:
         yield step("f{f} owes a roll", "request a roll", "cached owed", "owed", rule)
     for f, s in size.channels():
         step = partial(_step, f, s)
-        rule, read = partial(send, f, s, batches), "cached sent next requests"
+        rule, read = partial(send_append, f, s, batches), "cached sent next requests"
         yield step("f{f} appends to s{s}", "send", read, "sent next requests", rule)
         taken = "requests store pending refusals"
         yield step("s{s} takes from f{f}", "take", taken, taken, partial(append, f, s))
-        rule, read = partial(acknowledge, f, s), "pending acked next cp"
+        rule, read = partial(receive_ack, f, s), "pending acked next cp"
         yield step("f{f} hears from s{s}", "acknowledge", read, "pending acked next", rule)
-        rule, read = partial(refuse, f, s), "refusals store cp cached owed next"
+        rule, read = partial(receive_refusal, f, s), "refusals store cp cached owed next"
         yield step("f{f} is refused by s{s}", "refuse", read, "refusals cached owed next", rule)
         rule = partial(send_fence, f, s)
         yield step("f{f} fences s{s}", "send a fence", "owed fences ends", "fences", rule)
         fenced = "fences store ends"
-        yield step("s{s} is fenced for f{f}", "fence", fenced, fenced, partial(fence, f, s))
+        yield step("s{s} is fenced for f{f}", "fence", fenced, fenced, partial(deliver_fence, f, s))
         rule, read = partial(seal, f, s, size.has_defect), "ends store cp cached owed next"
         yield step("f{f} seals s{s}", "seal", read, "ends cp view cached owed next", rule)
     for f, s in size.channels():
@@ -181,7 +181,9 @@ def _steps(size: FenceCoreSize) -> Iterator[Step]:
             ("fences", f"a fence of f{f} to s{s}"),
             ("ends", f"the end of s{s} for f{f}"),
         ):
-            yield _step(f, s, f"{what} is lost", f"lose {part}", part, part, partial(lose, what))
+            yield _step(
+                f, s, f"{what} is lost", f"lose {part}", part, part, partial(lose_message, what)
+            )
     for s in range(size.segments):
         name, rule = "an acknowledgement of s{s} is lost", partial(lose_acknowledgement, s)
         yield _step(0, s, name, "lose an answer", "pending", "pending", rule)
@@ -259,7 +261,7 @@ def _at_most_one_active(cp: Segments) -> bool:
     return sum(not segment.is_sealed for segment in cp) <= 1
 
 
-def send(
+def send_append(
     f: int, s: int, batches: int, cached: Cached, sent: int, offset: int, requests: int
 ) -> list[Outcome]:
     """Let frontend `f` send an append to segment `s`, if it caches `s` and has a batch left.
@@ -271,7 +273,7 @@ def send(
     return [Outcome(f"f{f} sends an append to s{s}", (sent + 1, offset + 1, requests + 1))]
 
 
-def adopt(
+def adopt_active(
     f: int, batches: int, cached: Cached, sent: int, view: Segments, offset: int
 ) -> list[Outcome]:
     """Let frontend `f` cache its view's active segment, if it caches none and has a batch left.
@@ -285,7 +287,7 @@ def adopt(
     return [Outcome(f"f{f} adopts s{s}", (s, max(offset, view[s].start)))]
 
 
-def register(
+def open_segment(
     f: int,
     limits: tuple[int, int],
     cached: Cached,
@@ -342,7 +344,7 @@ def append(
     return [Outcome(f"s{s} takes an append of f{f}", values)]
 
 
-def acknowledge(
+def receive_ack(
     f: int, s: int, pending: Pending, acked: Acked, offset: int, cp: Segments
 ) -> list[Outcome]:
     """Deliver an append's acknowledgement to its frontend.
@@ -359,7 +361,7 @@ def acknowledge(
     ]
 
 
-def refuse(
+def receive_refusal(
     f: int,
     s: int,
     refusals: int,
@@ -401,7 +403,7 @@ def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[
     return [Outcome(f"f{f} sends a fence to s{s}", (1,))]
 
 
-def fence(f: int, s: int, fences: int, store: Store, answers: int) -> list[Outcome]:
+def deliver_fence(f: int, s: int, fences: int, store: Store, answers: int) -> list[Outcome]:
     """Deliver a fence to a store, which answers it and refuses all later appends.
 
     The outcome has new values for the state variables `fences`, `store` and `answers`.
@@ -454,7 +456,7 @@ def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -
     return [Outcome(f"f{f} refreshes", (cp, cached, offset))]
 
 
-def lose(what: str, count: int) -> list[Outcome]:
+def lose_message(what: str, count: int) -> list[Outcome]:
     """Lose one of `count` identical messages under way; the outcome holds the new count."""
     return [Outcome(f"{what} is lost", (count - 1,))] if count else []
 

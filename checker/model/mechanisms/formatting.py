@@ -31,7 +31,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     Told,
     Troubles,
     listed_ranges,
-    place,
+    segment_label,
     stored_at,
     topic_listing,
 )
@@ -53,10 +53,10 @@ Words = Iterator[tuple[str, Hashable]]
 def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
     """Return a state formatter; `words(name, value)` yields each variable's (heading, text)."""
 
-    def formatted(parts: Parts) -> Parts:
+    def format_state(parts: Parts) -> Parts:
         return {key: said for name, value in parts.items() for key, said in words(name, value)}
 
-    return formatted
+    return format_state
 
 
 def _join_or(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
@@ -97,7 +97,7 @@ def _describe_one_range(name: str, value: Hashable) -> Words:
             yield f"batch {name}", _format_batch(value, short_name)
 
 
-def _describe_copies(name: str, value: Hashable) -> Words:
+def _describe_brokers(name: str, value: Hashable) -> Words:
     """Yield (heading, text) pairs for one state variable of a scope that models each broker."""
     match value:
         case View():
@@ -129,7 +129,7 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            heads = (place(head.id) for _, head in sorted(value.heads.items()))
+            heads = (segment_label(head.id) for _, head in sorted(value.heads.items()))
             yield f"{name} heads", _join_or(heads, "none")
             yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
@@ -146,7 +146,7 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
-            yield f"batch {name}", _format_batch(value, place)
+            yield f"batch {name}", _format_batch(value, segment_label)
 
 
 def _describe_reader(name: str, value: Hashable) -> Words:
@@ -159,7 +159,8 @@ def _describe_reader(name: str, value: Hashable) -> Words:
             yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
         case Map() if name == "past":
             entries = (
-                f"{place(each)}: {_records_text(held)}" for each, held in sorted(value.items())
+                f"{segment_label(each)}: {_records_text(held)}"
+                for each, held in sorted(value.items())
             )
             yield "ever acknowledged", _join_or(entries, "nothing", "; ")
         case Left() | Troubles():
@@ -209,17 +210,20 @@ def _describe_clients(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            places = sorted(place(e.id) for e in value.heads.values())
+            places = sorted(segment_label(e.id) for e in value.heads.values())
             yield f"{name} heads", _join_or(places, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
             yield from _describe_view(name, value.view)
-            owed = (place(roll.segment_id) for _, roll in sorted(value.rolling.items()))
+            owed = (segment_label(roll.segment_id) for _, roll in sorted(value.rolling.items()))
             yield f"{name} owes", _join_or(owed, "none")
-            awaited = (place(each.segment_id) for _, each in sorted(value.fencing.items()))
+            awaited = (segment_label(each.segment_id) for _, each in sorted(value.fencing.items()))
             yield f"{name} awaits", _join_or(awaited, "none")
         case Map():
             held = ((each, *copy) for each, copies in value.items() for copy in copies.items())
-            yield name, Map((f"{place(each)} at {at}", format_log(log)) for each, at, log in held)
+            yield (
+                name,
+                Map((f"{segment_label(each)} at {at}", format_log(log)) for each, at, log in held),
+            )
         case Surroundings():
             yield "time", value.now
             yield "brokers down", _join_or(sorted(value.down), "none")
@@ -240,7 +244,8 @@ def _describe_view(name: str, view: View) -> Words:
     yield f"{name} calls active", _join_or(active, "no range")
     listed = merged(view).segments.items()
     said = (
-        (place(each), f"{_span_text(one)} on {' '.join(one.replica_set)}") for each, one in listed
+        (segment_label(each), f"{_span_text(one)} on {' '.join(one.replica_set)}")
+        for each, one in listed
     )
     marks = ((topic, "migrating") for topic in merged(view).migrating)
     positions = (
@@ -263,7 +268,7 @@ def format_one_range(parts: Parts) -> Parts:
     return {**of_usual, **_state_formatter(_describe_one_range)(left)}
 
 
-of_copies = _state_formatter(_describe_copies)
+of_copies = _state_formatter(_describe_brokers)
 of_ranges = _state_formatter(_describe_ranges)
 of_reader = _state_formatter(_describe_reader)
 of_clients = _state_formatter(_describe_clients)
@@ -360,7 +365,8 @@ def format_log(log: Log) -> str:
 
 def _format_logs(logs: Logs) -> str:
     entries = (
-        f"{place(each)}: {_values_text(log.records) or 'nothing'}{', fenced' if log.fenced else ''}"
+        f"{segment_label(each)}: {_values_text(log.records) or 'nothing'}"
+        f"{', fenced' if log.fenced else ''}"
         for each, log in sorted(logs.items())
     )
     return _join_or(entries, "none", "; ")
@@ -412,8 +418,8 @@ def _format_reshape(work: Reshaping) -> str:
         return "heads closed: " + _join_or((f"r{each.seq}" for each in work.ready), "none")
     segment_id, closed = work.fence.roll.segment_id, work.fence.closed
     if closed is None:
-        return f"fence of {place(segment_id)} under way"
-    return f"fence of {place(segment_id)} answered: ends at {closed.end}"
+        return f"fence of {segment_label(segment_id)} under way"
+    return f"fence of {segment_label(segment_id)} answered: ends at {closed.end}"
 
 
 def _format_copy_name(name: str) -> str:

@@ -103,8 +103,8 @@ def scope_kind(world: World) -> str:
     kinds = {
         "reshaped": world.is_reshaped,
         "copied": world.has_brokers,
-        "consumed": world.is_read,
-        "called": world.is_commanded,
+        "consumed": world.has_consumer,
+        "called": world.is_calls_only,
         "scripted": world.script is not None,
     }
     return next((kind for kind, applies in kinds.items() if applies), "shared")
@@ -127,10 +127,10 @@ def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
         for kind, group, end in zip(row.kinds, groups, ends, strict=True)
     ]
 
-    def reached(*values: Hashable) -> bool:
+    def is_reached(*values: Hashable) -> bool:
         return row.reached(*[world if place is None else values[place] for place in places])
 
-    return Goal(row.name, names, reached)
+    return Goal(row.name, names, is_reached)
 
 
 def _variables_of_kind(kind: str, initial: Parts) -> tuple[str, ...]:
@@ -141,24 +141,24 @@ def _variables_of_kind(kind: str, initial: Parts) -> tuple[str, ...]:
     return tuple(each[1] for each in found if each is not None)
 
 
-def always(_: World) -> bool:
+def in_every_scope(_: World) -> bool:
     """Return True: the goal applies whatever the scope's settings are."""
     return True
 
 
-@goal("batches", shared=always, reshaped=always, copied=always)
+@goal("batches", shared=in_every_scope, reshaped=in_every_scope, copied=in_every_scope)
 def every_batch_is_acknowledged(slots: tuple[Hashable, ...]) -> bool:
     """Return whether every batch is acknowledged, which shows that nothing has to fail."""
     return all(isinstance(slot, Acknowledged) for slot in slots)
 
 
-@goal("world", "control", shared=always)
+@goal("world", "control", shared=in_every_scope)
 def every_segment_is_opened(world: World, view: View) -> bool:
     """Return whether the control plane lists as many segments as the scope allows."""
     return len(topic_listing(view)) == world.segments
 
 
-@goal("control", "frontends", shared=always)
+@goal("control", "frontends", shared=in_every_scope)
 def a_cached_head_is_sealed(view: View, fronts: Fronts) -> bool:
     """[RFR-12] Return whether a frontend's cached head is sealed at the control plane."""
     segments = metadata_of(view, TOPIC).segments
@@ -370,24 +370,18 @@ def a_head_follows_what_expired(view: View, gone: frozenset[SegmentId]) -> bool:
     )
 
 
-@goal("control", reshaped=always)
+@goal("control", reshaped=in_every_scope)
 def a_range_retires_with_records(view: View) -> bool:
-    """[RNG-47] Return whether a range that was split or merged holds records.
-
-    Consumers of its child ranges must read those records from it.
-    """
+    """[RNG-47] Return whether a split or merged range holds records for its children's readers."""
     return any(
         block.state is State.SEALED and any(segment.length for _, segment in listing_in(view, each))
         for each, block in listed_ranges(view)
     )
 
 
-@goal("control", "batches", reshaped=always)
+@goal("control", "batches", reshaped=in_every_scope)
 def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
-    """[ROL-41] Return whether a range that was split or merged has refused a batch.
-
-    The batch comes from a frontend whose view is stale.
-    """
+    """[ROL-41] Return whether a split or merged range has refused a stale frontend's batch."""
     blocks = dict(listed_ranges(view))
     return any(
         isinstance(slot, Answered)
@@ -397,7 +391,7 @@ def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
     )
 
 
-@goal("control", "frontends", reshaped=always)
+@goal("control", "frontends", reshaped=in_every_scope)
 def a_head_of_a_retired_range_is_cached(view: View, fronts: Fronts) -> bool:
     """[RFR-13] Return whether a frontend still caches a segment of a split or merged range."""
     retired = [each for each, block in listed_ranges(view) if block.state is State.SEALED]

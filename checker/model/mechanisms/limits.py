@@ -24,13 +24,10 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def scope_limits(world: World, rules: Rules) -> Iterator[Limit]:
-    """Yield a `Limit` for each bound of a scope, such as its number of segments.
-
-    Each detects the states in which that bound is reached.
-    """
-    if world.is_read:
+    """Yield a `Limit` for each bound of a scope, to detect the states that reach the bound."""
+    if world.has_consumer:
         yield from _reader_limits(world)
-    elif world.is_commanded:
+    elif world.is_calls_only:
         yield from _call_limits(world)
     else:
         yield from _frontend_limits(world, rules)
@@ -120,12 +117,12 @@ def no_read_is_left(*readings: Reading) -> bool:
 
 
 def no_overlapping_read_is_left(*reads: Reads) -> bool:
-    """Return whether all control plane reads are used up and finished, where they may overlap."""
+    """Return whether a frontend with concurrent reads has none left and none under way."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 
 def no_try_is_left(work: Reshaping) -> bool:
-    """Return whether a frontend has used all its attempts at a split or a merge without success."""
+    """Return whether a frontend has used all its attempts at a split or merge, and all failed."""
     return not work.left and not work.is_under_way and not work.is_done
 
 

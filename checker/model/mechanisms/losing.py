@@ -99,7 +99,7 @@ class _OrphanArrival:
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         end = "refused" if isinstance(reply, Sealed) else stored_at(slot.dispatch, reply.last)
         label = f"{self.slot} reaches {self.place.part} after the restart and is {end}"
-        stored = self.place.updated(held, segment_id, Copies(primary, copies.majority))
+        stored = self.place.with_copies(held, segment_id, Copies(primary, copies.majority))
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]
 
@@ -139,10 +139,7 @@ class _RetentionRule:
         return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
 
     def _has_pending_ack(self, slot: Hashable) -> bool:
-        """Return whether this segment's acknowledgement of a batch is still under way.
-
-        Retention waits for that answer.
-        """
+        """Return whether `slot` is a batch whose ack from this segment is still under way."""
         if not isinstance(slot, Answered) or not isinstance(slot.reply, Appended):
             return False
         return slot.dispatch.segment_id == self.segment_id

@@ -52,10 +52,7 @@ def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield for each batch a test that detects when the bound on segments blocks the batch.
-
-    Each item is a pair: the names of the state variables that the test reads, and the test.
-    """
+    """Yield for each batch (variables read, test) to detect that the segment bound blocks it."""
     for slot, records in world.records.items():
         batch = BatchSteps(world, rules, slot, records)
         yield batch.told, batch.hits_segment_bound
@@ -87,12 +84,20 @@ class BatchSteps:
         name, slot, is_free = self.name, self.slot, {self.slot: is_unplanned}
         both, told = (name, slot), (name, slot, "control")
         if self.world.is_reshaped:
-            yield step(f"{slot} is sent", "send", self.told, told, self.open, is_free, makes=PLAN)
+            yield step(
+                f"{slot} is sent", "send", self.told, told, self.register, is_free, makes=PLAN
+            )
         else:
             alone = tuple(part for part in self.told if part != "control")
             yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
             yield step(
-                f"{slot} opens a segment", "open", self.told, told, self.open, is_free, makes=PLAN
+                f"{slot} opens a segment",
+                "open",
+                self.told,
+                told,
+                self.register,
+                is_free,
+                makes=PLAN,
             )
         title = f"{slot} is answered"
         answered = {slot: is_a(Answered)}
@@ -115,10 +120,7 @@ class BatchSteps:
             )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:
-        """Plan the batch for an active segment that the frontend already knows.
-
-        No command is sent to the control plane.
-        """
+        """Plan the batch for an active segment that the frontend knows, without any command."""
         if not self._may_plan(front, slot, earlier):
             return ()
         plane = offline_plane(self.rules, front.view)
@@ -127,7 +129,7 @@ class BatchSteps:
             return ()
         return [done(self._send_label(sent.dispatch, "sends"), (planned, sent), calls)]
 
-    def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
+    def register(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch, and let the frontend register a new segment at the control plane.
 
         In scopes that split or merge ranges, this step also covers plans for an existing active
@@ -214,7 +216,7 @@ class BatchSteps:
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
-        """Return whether the batch is new and all `earlier` ones began, or its hold is over."""
+        """Return whether a held batch is released, or a new one has no unsent `earlier` batch."""
         if isinstance(slot, Held):
             is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
@@ -241,7 +243,7 @@ class BatchSteps:
     def _hold_or_fail(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
         """Return the trace label and new state of a batch that a fenced segment refused."""
         segment_id = slot.dispatch.segment_id
-        label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
+        label = f"{self.name} hears that {self.world.segment_name(segment_id)} is sealed at {end}"
         if self.world.is_reshaped:
             return label, Failed()
         is_own = is_own_fence(front, segment_id, NOW, WINDOW, self.rules)
@@ -250,7 +252,7 @@ class BatchSteps:
         return f"{label}, and fails {self.slot}", Failed()
 
     def _send_label(self, dispatch: Dispatch, verb: str) -> str:
-        place = self.world.name_of(dispatch.segment_id)
+        place = self.world.segment_name(dispatch.segment_id)
         if self.world.is_reshaped:
             return f"{self.name} sends {self.slot} to {place}"
         last = f" to {dispatch.last}" if dispatch.last > dispatch.first else ""

@@ -209,10 +209,7 @@ def is_writable(world: World, view: View, *parts: Hashable) -> bool:
 
 
 def only_followers_are_fenced(world: World, view: View, *parts: Hashable) -> bool:
-    """Return whether all replicas of the active segment are up, and only its followers are fenced.
-
-    Finding F36 leads to this state.
-    """
+    """Return whether the head's replicas are all up and only its followers are fenced (F36)."""
     return head_replica_states(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
@@ -273,10 +270,7 @@ def has_no_pending_roll(front: Frontend) -> bool:
 
 
 def no_batch_is_held(*slots: Batch) -> bool:
-    """[ROL-42] Return whether no batch waits for the seal of a segment that its frontend fenced.
-
-    A batch waits in this way at most once.
-    """
+    """[ROL-42] Return whether no batch waits for the seal of a segment that its frontend fenced."""
     return not any(isinstance(slot, Held) for slot in slots)
 
 
@@ -298,15 +292,12 @@ def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
 
 
 def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
-    """[RFR-32] Return whether a refresh is still allowed, and the fault budget is used up."""
+    """[RFR-32] Return whether the frontend can still refresh, with no fault left to disturb it."""
     return faults == 0 and reading.left > 0
 
 
 def needs_no_answer(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] Return whether the frontend need not learn the range's end from this batch.
-
-    That is so if the frontend knows the range's end, or if the batch is not for its cached head.
-    """
+    """[RFR-32] Return whether the frontend knows the range's end, or its head sent no answer."""
     head = front.heads.get(RANGE)
     return RANGE not in front.unrecovered or head is None or head.id != _answering_segment(slot)
 
@@ -323,6 +314,7 @@ def ack_will_arrive(front: Frontend, slot: Batch, faults: int) -> bool:
 
 
 def _answering_segment(slot: Batch) -> SegmentId | None:
+    """Return the segment of a batch that is answered or acknowledged; else None."""
     match slot:
         case Answered(dispatch):
             return dispatch.segment_id
@@ -333,10 +325,7 @@ def _answering_segment(slot: Batch) -> SegmentId | None:
 
 
 def no_head_is_fenced(view: View, logs: Logs) -> bool:
-    """[ROL-39] Return whether no active segment is fenced.
-
-    Each range then takes writes, or was split or merged.
-    """
+    """[ROL-39] Return whether no active segment is fenced, so that each can take writes."""
     return not any(
         segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
         for each, segment in topic_listing(view)

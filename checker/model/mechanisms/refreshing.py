@@ -22,17 +22,14 @@ REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps of every frontend's refreshes.
-
-    A frontend runs one refresh at a time, so its refreshes finish in order.
-    """
-    for name in () if world.is_commanded else world.readers:
+    """Yield the steps of every frontend's refreshes, which it runs one at a time."""
+    for name in () if world.is_calls_only else world.readers:
         slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
         stored, due = (*both, *world.places), {slot: is_recovering}
         title = f"{name} begins to read"
         ready = {slot: may_begin_read}
-        yield step(title, "read", (slot, "control"), (slot,), refresh.read, ready)
+        yield step(title, "read", (slot, "control"), (slot,), refresh.begin_read, ready)
         if world.is_reshaped:
             rule = refresh.install_and_recover
             makes = REFRESH + RECOVER
@@ -69,7 +66,7 @@ class _RefreshRules:
     rules: Rules
     name: str
 
-    def read(self, reading: Reading, view: View) -> Outcomes:
+    def begin_read(self, reading: Reading, view: View) -> Outcomes:
         """Begin a refresh by reading the control plane; the result may be stale when used."""
         label = f"{self.name} reads the control plane"
         return [Outcome(label, (Reading(reading.left - 1, view),))]

@@ -69,7 +69,10 @@ class _ReshapeSteps:
         label = f"{name}'s fence arrives"
         guard = {work: has_sent_fence}
         yield step(label, "close", stored, stored, self.deliver_fence, guard, makes=FENCE)
-        record, reshape = partial(self.tell, self.seal), partial(self.tell, self.reshape)
+        record, reshape = (
+            partial(self.run_answered, self.seal),
+            partial(self.run_answered, self.reshape),
+        )
         yield step(
             f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
         )
@@ -80,7 +83,10 @@ class _ReshapeSteps:
                 f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
             )
         if self.world.may(FaultKind.SILENCE):
-            record, reshape = partial(self.fail, self.seal), partial(self.fail, self.reshape)
+            record, reshape = (
+                partial(self.run_unanswered, self.seal),
+                partial(self.run_unanswered, self.reshape),
+            )
             records = f"{name} records unheard"
             lost_seal = unanswered_names("record_seal")
             yield fault(records, "record unheard", told, told, record, closed, makes=lost_seal)
@@ -89,10 +95,7 @@ class _ReshapeSteps:
             yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
-        """[ROL-23] Send a fence to the active segment of the next range to split or merge.
-
-        No fence is sent if that range has no active segment.
-        """
+        """[ROL-23] Send a fence to the next parent's head; mark a parent without one as ready."""
         parent = next((each for each in self.parents if each not in work.ready), None)
         if parent is None or self._is_command_due(work) or not (work.is_under_way or work.left):
             return ()
@@ -103,7 +106,7 @@ class _ReshapeSteps:
         if roll is None:
             label = f"{self.name} finds no head in r{parent.seq}"
             return [done(label, (replace(work, ready=(*work.ready, parent)),), calls)]
-        label = f"{self.name} sends the fence of {self.world.name_of(roll.segment_id)}"
+        label = f"{self.name} sends the fence of {self.world.segment_name(roll.segment_id)}"
         return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
     def deliver_fence(self, work: Reshaping, held: Hashable) -> Outcomes:
@@ -111,7 +114,7 @@ class _ReshapeSteps:
         (place,) = log_slots(self.world)
         calls = Recorder(self.rules, self.name)
         fence, closed, stored = fence_primary(calls, place, fence_of(work), held)
-        where = self.world.name_of(fence.roll.segment_id)
+        where = self.world.segment_name(fence.roll.segment_id)
         label = f"{self.name}'s fence closes {where} at {closed.end}"
         return [done(label, (replace(work, fence=fence), stored), calls)]
 
@@ -119,14 +122,14 @@ class _ReshapeSteps:
         """Lose the fence or its answer; the caller gives up."""
         fence = fence_of(work)
         what = "answered fence" if fence.closed else "fence"
-        place = self.world.name_of(fence.roll.segment_id)
+        place = self.world.segment_name(fence.roll.segment_id)
         return [Outcome(f"{self.name}'s {what} of {place} is lost", (Reshaping(work.left),))]
 
-    def tell(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
+    def run_answered(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
         """Run the frontend's action `act`; the control plane answers its command."""
         return act(front, work, ControlPlane(self.rules, view))
 
-    def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
+    def run_unanswered(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
         """Return the outcomes of action `act` in which its command or the answer is lost."""
         return [
             relabel(each, f"{each.label}, {delivery.value}", each.values)
@@ -141,7 +144,7 @@ class _ReshapeSteps:
         end, byte_size = fence.closed
         calls = Recorder(self.rules, self.name)
         recorded, reply = calls.record_seal(front, fence.roll, end, byte_size, NOW, plane.tell)
-        place = self.world.name_of(fence.roll.segment_id)
+        place = self.world.segment_name(fence.roll.segment_id)
         after = replace(work, ready=(*work.ready, fence.roll.range_id), fence=None)
         if isinstance(reply, Refusal):
             after = Reshaping(work.left)
@@ -185,7 +188,7 @@ class _SealOrphans:
             after, _ = calls.command_as_other(after, command)
         if after == view:
             return ()
-        names = ", ".join(self.world.name_of(head) for head, _, _ in fenced)
+        names = ", ".join(self.world.segment_name(head) for head, _, _ in fenced)
         return [done(f"a coordinator at {BROKERS[0]} seals {names}", (after,), calls)]
 
 

@@ -41,7 +41,7 @@ FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of every roll, in scopes where frontends roll segments themselves."""
-    if world.is_reshaped or world.is_commanded:
+    if world.is_reshaped or world.is_calls_only:
         return
     places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]
     for name in world.frontends:
@@ -79,7 +79,7 @@ class _FenceSteps:
         stored = (slot, place)
         if not world.has_brokers:
             yield step(f"{slot} closes", "close", stored, stored, self.deliver, asked, makes=FENCE)
-        yield step(f"{slot} is recorded", "record", told, told, self.record, closed, makes=RECORD)
+        yield step(f"{slot} is recorded", "record", told, told, self.seal, closed, makes=RECORD)
         yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
         yield step(f"{slot} is late", "wait", both, (name,), self.time_out, free, makes=["wait"])
         if world.may(FaultKind.DELAY):
@@ -122,7 +122,7 @@ class _FenceSteps:
         label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
         return [done(label, (answered, stored), calls)]
 
-    def record(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
+    def seal(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
         """[ROL-46] Record the fence's answer as a seal; no outcome if no command is needed."""
         plane = ControlPlane(self.rules, view)
         recorded, end, calls = self._record_answer(front, fence, plane)
@@ -144,10 +144,7 @@ class _FenceSteps:
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Handle a fence's answer when the frontend already knows the segment's seal.
-
-        No command is sent.
-        """
+        """[ROL-46] Take a fence's answer without a command, as the view already has the seal."""
         plane = offline_plane(self.rules, front.view)
         settled, _, calls = self._record_answer(front, fence, plane)
         if plane.was_asked:
@@ -185,6 +182,7 @@ class _FenceSteps:
     def _record_answer(
         self, front: Frontend, fence: Fence, plane: ControlPlane
     ) -> tuple[Frontend, Offset, Recorder]:
+        """Run `record_fence` on the fence's answer; return the frontend, end and recorder."""
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed
         calls = Recorder(self.rules, self.name)
@@ -214,7 +212,7 @@ def fence_primary(
     copies = place.copies(held, segment_id, fence.roll.start_offset)
     primary, end, byte_size = fence_log(calls, segment_id, copies.primary)
     closed, after = Closed(end, byte_size), Copies(primary, copies.majority)
-    return Fence(fence.roll, closed), closed, place.updated(held, segment_id, after)
+    return Fence(fence.roll, closed), closed, place.with_copies(held, segment_id, after)
 
 
 @dataclass(frozen=True, slots=True)

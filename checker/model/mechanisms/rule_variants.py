@@ -122,7 +122,7 @@ class ControlPlane:
         return self.told > 0
 
     def tell(self, held: View, request: Command) -> tuple[View, CommandReply]:
-        """[RNG-42] Handle one command of a frontend; return the frontend's new view and the reply.
+        """[RNG-42] Apply a command unless it is lost; return the sender's new view and the reply.
 
         A step passes this method to the reference as its `command_fun`.
         """

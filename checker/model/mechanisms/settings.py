@@ -204,7 +204,7 @@ class World:
         return bool(self.reshapes)
 
     @property
-    def is_commanded(self) -> bool:
+    def is_calls_only(self) -> bool:
         """Whether the frontends only make the calls listed in `orders`, and nothing is stored."""
         return bool(self.orders)
 
@@ -217,12 +217,12 @@ class World:
             for number, order in enumerate(orders, start=1)
         }
 
-    def may_begin(self, reads: Reads) -> bool:
+    def may_begin_read(self, reads: Reads) -> bool:
         """Return whether a frontend may begin one more read of the control plane."""
         return reads.left > 0 and len(reads.begun) < self.at_once
 
     @property
-    def is_read(self) -> bool:
+    def has_consumer(self) -> bool:
         """Whether a consumer reads the topic page by page while the topic changes."""
         return bool(self.budgets)
 
@@ -268,7 +268,7 @@ class World:
         """The names of the state variables that hold the copies of segments."""
         return ("logs",) if self.is_reshaped else tuple(f"s{seq}" for seq in range(self.segments))
 
-    def name_of(self, segment_id: vocabulary.SegmentId) -> str:
+    def segment_name(self, segment_id: vocabulary.SegmentId) -> str:
         """Return a segment's short name: `s1`, or `r0.s1` if there are several ranges."""
         short = f"s{segment_id.seq}"
         return f"r{segment_id.range_id.seq}.{short}" if self.is_reshaped else short
@@ -299,7 +299,7 @@ class World:
     def dead_rules(self, *, is_raft: bool = False) -> Iterator[str]:
         """Yield the names of the rules that are expected never to fire with these settings."""
         yield from self.idle
-        if self.is_reshaped or self.has_brokers or self.is_read or self.is_commanded:
+        if self.is_reshaped or self.has_brokers or self.has_consumer or self.is_calls_only:
             return
         leaves_nothing_under_way = {FaultKind.LOSS, FaultKind.SILENCE, FaultKind.FAILURE}
         is_swept_by_two = len(self.sweepers) > 1
@@ -324,12 +324,12 @@ class World:
         """Return a description of each of the scope's bounds, for the report."""
         if self.script is not None:
             return self.script.in_words(self.faults)
-        if self.is_read:
+        if self.has_consumer:
             return self._describe_consumer_bounds()
         kinds = "; ".join(sorted(fault.value for fault in self.kinds))
         refreshes = _join_by_name(self.frontends, map(str, self.refreshes))
         faults = f"at most {self.faults}: {kinds}" if self.faults else "none"
-        if self.is_commanded:
+        if self.is_calls_only:
             orders = (", ".join(map(describe, each)) or "does nothing" for each in self.orders)
             return {
                 "orders": _join_by_name(self.frontends, orders),

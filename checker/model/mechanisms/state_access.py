@@ -109,7 +109,7 @@ def variables_by_need(
 
 @IdentityCached
 def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
-    """Return the ideal queue of records at one position of the keyspace."""
+    """Return the stored records at one keyspace position, across all ranges, oldest first."""
     copies = {segment_id: projection.copy_of(log) for segment_id, log in logs.items()}
     return ideal.queue(listed_ranges(view), topic_listing(view), copies, position)
 
@@ -248,7 +248,7 @@ class SearchedState(Queries):
         if isinstance(cursor, Cursor) and cursor.source < len(sources):
             yield sources[cursor.source], cursor
 
-    def promises(
+    def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
         return ((self.parts["c1"].range_id, self.parts["c1"].promised),)
@@ -296,7 +296,7 @@ def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str
         found = {
             "mode": rules.is_raft,
             "act": any(name in model.bounds.get(it, "") for it in ("first", "together", "last")),
-            "orders": world.is_commanded,
+            "orders": world.is_calls_only,
             "part": name in model.initial,
             "begun": bool(model.initial.get(name)),
             "rule": any(step.rule_name == name for step in model.steps),

@@ -140,10 +140,10 @@ def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
 
 
 def _guard_for(conditions: Conditions) -> Guard | None:
-    def holds(*values: object) -> bool:
+    def all_hold(*values: object) -> bool:
         return all(map(call, conditions.values(), values))
 
-    return Guard(tuple(conditions), holds) if conditions else None
+    return Guard(tuple(conditions), all_hold) if conditions else None
 
 
 def owner_of(rule: Callable[..., object]) -> object:

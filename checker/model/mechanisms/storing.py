@@ -52,16 +52,13 @@ class LogSlot:
         return self.segment_id is None or self.segment_id == segment_id
 
     def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
-        """Return a segment's copies from `held`, the value of this state variable.
-
-        The logs are empty if the segment was never written.
-        """
+        """Return a segment's copies in this variable's value `held`; empty if never written."""
         if self.segment_id is None:
             log = held.get(segment_id, Log(start))
             return Copies(log, log)
         return held or Copies(Log(start), Log(start))
 
-    def updated(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
+    def with_copies(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
         """Return `held`, the value of this state variable, updated with a segment's copies."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
@@ -86,7 +83,7 @@ def append_steps(world: World, rules: Rules, slot: str) -> Iterator[Step]:
     for each in places:
         parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
         name = f"{slot} arrives" if world.is_reshaped else f"{slot} reaches {each.part}"
-        yield step(name, "append", parts, parts, append.reach, {slot: each.takes}, makes=APPEND)
+        yield step(name, "append", parts, parts, append.deliver, {slot: each.takes}, makes=APPEND)
     for each in places if world.may(FaultKind.SHORTAGE) else ():
         parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
         name = f"{slot} reaches {each.part} alone"
@@ -104,7 +101,7 @@ class _PrimaryAppend:
     slot: str
     place: LogSlot
 
-    def reach(self, slot: Sent, held: Hashable) -> Outcomes:
+    def deliver(self, slot: Sent, held: Hashable) -> Outcomes:
         """Let the primary refuse the batch, or store it and replicate it to a majority.
 
         The batch gets no majority if a failover has fenced the followers.
@@ -128,7 +125,7 @@ class _PrimaryAppend:
         return self._no_quorum_outcomes(slot, held, Copies(primary, copies.majority))
 
     def _no_quorum_outcomes(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
-        where = self.world.name_of(slot.dispatch.segment_id)
+        where = self.world.segment_name(slot.dispatch.segment_id)
         label = f"{self.slot} reaches the primary of {where} and no majority"
         return [self._append_outcome(label, slot, NO_QUORUM, held, copies)]
 
@@ -136,12 +133,12 @@ class _PrimaryAppend:
         self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
     ) -> Outcome:
         answered = Answered(slot.dispatch, reply, slot.is_again)
-        stored = self.place.updated(held, slot.dispatch.segment_id, copies)
+        stored = self.place.with_copies(held, slot.dispatch.segment_id, copies)
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
 
     def _trace_label(self, slot: Sent, reply: Appended | Sealed) -> str:
-        where = self.world.name_of(slot.dispatch.segment_id)
+        where = self.world.segment_name(slot.dispatch.segment_id)
         if isinstance(reply, Sealed):
             if self.world.is_reshaped:
                 return f"{self.slot} reaches {where}, which is closed at {reply.end_offset}"

@@ -185,7 +185,7 @@ def range_of(seq: int) -> RangeId:
     return RangeId(TOPIC, Sequence(seq))
 
 
-def place(segment_id: SegmentId) -> str:
+def segment_label(segment_id: SegmentId) -> str:
     """Return a segment's short name: `r0.s1`, or `r0.s1 of u` in a topic other than `t`."""
     (topic, seq), number = segment_id
     return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
@@ -237,7 +237,7 @@ class FailingOver:
         ends = tuple((each.broker, each.end_offset) for each in self.answers)
         return truth.Asking(self.segment_id, self.asked, self.failed, ends)
 
-    def waits_for(self, broker: Broker) -> bool:
+    def is_waiting_for(self, broker: Broker) -> bool:
         """Return whether the failover has to fence a broker, and has no answer from it yet."""
         return broker in self.asked and all(each.broker != broker for each in self.answers)
 
@@ -423,7 +423,7 @@ class Reads:
         """Return a copy with one more read in progress, and one fewer left in the budget."""
         return Reads(self.left - 1, (*self.begun, begun))
 
-    def after(self, commands: tuple[Command, ...]) -> "Reads":
+    def with_commands(self, commands: tuple[Command, ...]) -> "Reads":
         """Return a copy in which `commands` are added to each pending read's `since`.
 
         These are the frontend's own commands that succeeded after the read began.

@@ -29,9 +29,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     Logs,
     Past,
     listed_ranges,
-    place,
     position_of,
     range_of,
+    segment_label,
     spend,
 )
 from malachi_model.checker.search.model import Outcome, Step
@@ -82,10 +82,10 @@ Act = Callable[[Topic, Left], Iterable[Outcome]]
 
 def writer_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step that changes the topic while a consumer reads it."""
-    if not world.is_read:
+    if not world.has_consumer:
         return
     writer = _TopicChanges(world, rules)
-    for rule_name, act in writer.acts(world.future):
+    for rule_name, act in writer.allowed_changes(world.future):
         name = NAMES.get(rule_name, f"f2 {rule_name}s")
         yield step(name, rule_name, PARTS, PARTS, act, makes=JUDGED.get(rule_name, ()))
     if world.future.own:
@@ -103,7 +103,7 @@ def initial_reader_state(world: World, rules: Rules) -> dict[str, Hashable]:
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
     written: tuple[Any, ...] = (front, view, Map(), Map(), world.before)
-    for _, act in _TopicChanges(world, rules).acts(world.before):
+    for _, act in _TopicChanges(world, rules).allowed_changes(world.before):
         while found := act(*written):
             written = found[0].values
     _, view, logs, _, _ = written
@@ -141,11 +141,11 @@ class _TopicChanges:
     world: World
     rules: Rules
 
-    def acts(self, left: Left) -> Iterator[tuple[str, Callable[..., Outcomes]]]:
+    def allowed_changes(self, left: Left) -> Iterator[tuple[str, Callable[..., Outcomes]]]:
         """Yield (rule name, rule) for each kind of change to the topic that `left` still allows."""
         acts: tuple[tuple[str, str, Act], ...] = (
             ("produce", "keys", self.produce),
-            ("open", "spares", self.open),
+            ("open", "spares", self.open_empty),
             ("roll", "rolls", self.roll),
             ("reshape", "shapes", self.reshape),
             ("expire", "expiries", self.expire),
@@ -172,22 +172,22 @@ class _TopicChanges:
                 kept = (*after.past.get(sent.segment_id, ()), log.records[-1])
                 past = after.past.set(sent.segment_id, kept)
                 logs = after.logs.set(sent.segment_id, log)
-                label = f"f2 produces key {key} to {place(sent.segment_id)} at {reply.last}"
+                label = f"f2 produces key {key} to {segment_label(sent.segment_id)} at {reply.last}"
                 yield done(label, Topic(adopted, after.view, logs, past), calls)
 
-    def open(self, topic: Topic, _: Left) -> Iterator[Outcome]:
+    def open_empty(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Open a head segment for a batch that is then lost, so the segment stays empty."""
         for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
-                label = f"f2 opens {place(sent.segment_id)}, and its batch is lost"
+                label = f"f2 opens {segment_label(sent.segment_id)}, and its batch is lost"
                 yield done(label, after._replace(logs=logs), calls)
 
     def store_unacknowledged(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Store a batch at the primary only, without acknowledging it."""
         for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
-            label = f"a batch reaches the primary of {place(sent.segment_id)} alone"
+            label = f"a batch reaches the primary of {segment_label(sent.segment_id)} alone"
             note_append(calls, sent, Appended(vocabulary.Offset(log.end - 1)), "store_force")
             yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
@@ -211,7 +211,7 @@ class _TopicChanges:
         for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
-            label = f"retention removes {place(each)}"
+            label = f"retention removes {segment_label(each)}"
             more = Recorder(self.rules, "", *calls.events)
             more.add_outer("store_drop", segment=each)
             yield done(
@@ -228,7 +228,7 @@ class _TopicChanges:
             calls = Recorder(self.rules, "f2")
             view = calls.command_as_other(topic.view, seal)[0]
             after = topic._replace(front=calls.install(topic.front, view), view=view)
-            yield done(f"a failover seals {place(head)} at {end}", after, calls)
+            yield done(f"a failover seals {segment_label(head)} at {end}", after, calls)
 
     def restart(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Restart the writing frontend: it loses its memory, and reads the control plane."""
@@ -269,6 +269,7 @@ class _TopicChanges:
     def _seal_and_reshape(
         self, calls: Recorder, topic: Topic, shape: tuple[int, ...]
     ) -> Iterator[Outcome]:
+        """Seal the heads of the ranges `shape`, then split or merge them, if all are active."""
         blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
         if any(
             each not in blocks or blocks[each].state is vocabulary.State.SEALED for each in parents
@@ -311,7 +312,7 @@ def _seal_head(calls: Recorder, topic: Topic, seq: int) -> Topic:
 
 
 def _heads_of(view: View) -> list[vocabulary.SegmentId]:
-    """Return the active segment of each range that has one."""
+    """Return the id of the active segment of each range that has one."""
     heads = (active_segment(metadata_of(view, TOPIC), each) for each, _ in listed_ranges(view))
     return [head[0] for head in heads if head is not None]
 

@@ -101,7 +101,7 @@ class ClientAnswers:
                 )
                 for it, log in old
             ):
-                listed = self.history.of(each.range_id).batches.get(each.range_id, ())
+                listed = self.history.topic_of(each.range_id).batches.get(each.range_id, ())
                 batches += [it for it in listed if it.said.segment_id == each]
         for said, is_stored, *_ in batches:
             segment = entry_of(listing_in(state.plane, said.segment_id.range_id), said.segment_id)
@@ -170,7 +170,7 @@ class ClientAnswers:
                 order.add((each.value, last.value))
             consumer.given.add(each.value)
             consumer.last[each.record.key] = each
-        streamed = state.stream(event.before, range_id, asked, cursor)
+        streamed = state.records_between(event.before, range_id, asked, cursor)
         passed = [(sources[it.source], it) for it in streamed]
         expired = frozenset(
             as_written(*it) for it in ((s, p.record) for s, p in passed if self._has_expired(s, p))
@@ -184,7 +184,7 @@ class ClientAnswers:
         )
 
     def _batches_at(self, range_id: RangeId, offset: int) -> list[AckedBatch]:
-        return self.history.of(range_id).by_offset.get(range_id, {}).get(offset, [])
+        return self.history.topic_of(range_id).by_offset.get(range_id, {}).get(offset, [])
 
     def _has_expired(self, source: RangeId, passed: Passed) -> bool:
         batches = self._batches_at(source, passed.offset)

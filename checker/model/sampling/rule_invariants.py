@@ -76,7 +76,7 @@ class TracedPlayer(Player, Traced):
         """Run a task, and add the invariants of the rules that its events break to `broken`."""
         sent, found = super().run_and_judge(task), set[str]()
         for event, after, also in () if self.history.holes else self.events:
-            for invariant, findings in self._judge.take(event, self._before, after, also):
+            for invariant, findings in self._judge.check_event(event, self._before, after, also):
                 if _open_findings(self.rules.repairs).isdisjoint(findings):
                     found.add(invariant.__name__)
             self._before = after

@@ -81,10 +81,12 @@ BEHAVIOURS = (
 
 
 def tolerance_for(holes: Collection[str], rules: Rules, *, is_today: bool = False) -> Tolerance:
-    """Return what these holes may break in the cluster model, under these rules."""
+    """Return which invariants each of these holes may break without failing the check."""
     tolerance = Tolerance((holes_open_today if is_today else holes_with_invariants)(holes))
     return (
-        tolerance.also(REFUSALS) if rules.repairs - (OF_TODAY if is_today else set()) else tolerance
+        tolerance.also_tolerating(REFUSALS)
+        if rules.repairs - (OF_TODAY if is_today else set())
+        else tolerance
     )
 
 
@@ -158,9 +160,9 @@ def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
 
 def initial_state(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
     """Return the initial value of every component of a scope's state."""
-    if world.is_read:
+    if world.has_consumer:
         return initial_reader_state(world, rules)
-    if world.is_commanded:
+    if world.is_calls_only:
         return initial_call_state(world)
     view = initial_view(world)
     parts: dict[str, Hashable] = {

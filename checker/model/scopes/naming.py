@@ -76,12 +76,12 @@ SETS: Mapping[str, Callable[[str], object]] = {
 }
 """The settings whose values are sets, each with the function that parses one member."""
 NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
-    "segments": ("segments", lambda world: not world.is_commanded, 1),
+    "segments": ("segments", lambda world: not world.is_calls_only, 1),
     "faults": ("faults", lambda _: True, 0),
-    "rollat": ("roll_at", lambda world: not (world.is_reshaped or world.is_commanded), 0),
+    "rollat": ("roll_at", lambda world: not (world.is_reshaped or world.is_calls_only), 0),
     "tries": ("tries", lambda world: world.is_reshaped, 1),
     "expiries": ("expiries", lambda world: world.retainer is not None, 0),
-    "atonce": ("at_once", lambda world: world.is_commanded, 1),
+    "atonce": ("at_once", lambda world: world.is_calls_only, 1),
     "reads": ("reads", lambda world: world.has_brokers, 0),
 }
 """The numeric settings that may follow the colon in a scope's name, as in `roll:faults=2`.
@@ -114,7 +114,7 @@ def scope_entries() -> Mapping[str, Mapping[str, Any]]:
 
 
 @cache
-def _no_sizes() -> Mapping[str, Mapping[str, Any]]:
+def _unsized_entries() -> Mapping[str, Mapping[str, Any]]:
     """Return the entries of `scopes.toml` with empty sizes.
 
     Models read this version, so that recording a new size does not invalidate cached verdicts.
@@ -196,10 +196,12 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
     return f"{world}{settings}{more}repairs={'+'.join(chosen)}"
 
 
-def entry_of(name: str) -> Mapping[str, Any]:
+def scope_entry(name: str) -> Mapping[str, Any]:
     """Return a scope's entry in `scopes.toml`, under any equivalent name; empty if unlisted."""
-    alike = (entry for each, entry in _no_sizes().items() if parse_name(each) == parse_name(name))
-    return _no_sizes().get(name) or next(alike, {})
+    alike = (
+        entry for each, entry in _unsized_entries().items() if parse_name(each) == parse_name(name)
+    )
+    return _unsized_entries().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
@@ -230,7 +232,7 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
     every hole that its repairs leave open. A scope with bounds that are not listed tolerates the
     findings of the listed scopes of the same kind and mode.
     """
-    entry, world = entry_of(name), settings_named(name)
+    entry, world = scope_entry(name), settings_named(name)
     if (
         world is not None
         and world.script is not None
@@ -241,7 +243,7 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
         return tuple(entry.get("findings", ()))
     alike = (
         each["findings"]
-        for other, each in _no_sizes().items()
+        for other, each in _unsized_entries().items()
         if "findings" in each and mode_of(other) == mode_of(name)
         if scope_kind(settings_named(other) or world) == scope_kind(world)
     )
@@ -280,7 +282,7 @@ def settings_named(name: str) -> World | None:
     elif (world.settles and settings) or (stores and world.retainer is None):
         return None
     return with_name_settings(
-        replace(world, idle=frozenset(entry_of(name).get("idle", world.idle))), name
+        replace(world, idle=frozenset(scope_entry(name).get("idle", world.idle))), name
     )
 
 
@@ -327,14 +329,14 @@ def _with_script_settings(world: World, settings: str) -> World | None:
             world = replace(world, script=replace(script, acts=int(value)))
         elif script.acts and setting == "kinds=all":
             world = replace(world, script=replace(script, anytime=(), unreliable=IN_OPEN))
-        elif script.acts and name == "kinds" and {*kinds} <= {*known_kinds()}:
+        elif script.acts and name == "kinds" and {*kinds} <= {*known_act_kinds()}:
             world = replace(world, script=replace(script, anytime=kinds))
         else:
             return None
     return world
 
 
-def known_kinds() -> tuple[str, ...]:
+def known_act_kinds() -> tuple[str, ...]:
     """Return the kinds of acts that `kinds=` may name."""
     from malachi_model.checker.model.cluster.scripts import kinds_of_acts  # noqa: PLC0415 - a list of scopes does not wait for it
 
@@ -380,7 +382,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 ) -> World | None:
     """Return `world` with the setting `name` set to `numbers`, or None if it does not apply."""
     match name, numbers:
-        case _, (number,) if world.is_read:
+        case _, (number,) if world.has_consumer:
             return _with_budget(world, name, number)
         case "orders", _ if world.further and len(numbers) == len(world.orders):
             known = zip(world.orders, world.further.orders, numbers, strict=True)
@@ -407,7 +409,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
             keys = map(partial(_record_keys, 1 << world.bits), world.batches, numbers)
             return replace(world, batches=tuple(keys))
         case "batches", (_, _, *_) if any(numbers) and not (
-            world.is_reshaped or world.is_commanded
+            world.is_reshaped or world.is_calls_only
         ):
             refreshes = (*world.refreshes, *(0 for _ in numbers))[: len(numbers)]
             batches = tuple((1,) * number for number in numbers)

@@ -113,7 +113,7 @@ class Searches(ExitStack):
             return None
         return self._verdict_cache.read(key)
 
-    def cached(self, job: Job) -> Report | None:
+    def cached_report(self, job: Job) -> Report | None:
         """Return a job's cached report or None, and keep the job's cache key for a later write."""
         stored: Report | None = self._stored(job, job.build)
         return None if stored is None else replace(stored, is_cached=True)
@@ -134,7 +134,7 @@ class Searches(ExitStack):
         )
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Search the job's model with `how`; cache the report if `cached(job)` came first."""
+        """Search the job's model with `how`; cache the report if `cached_report` came first."""
         report, reason = self._run_and_cache(job, how)
         self._warn_uncached(reason)
         return report
@@ -161,7 +161,7 @@ class Searches(ExitStack):
         is_whole = tally.failing is not None or tally.runs == len(sample.seeds)
         return tally, verdicts.write(key, tally) if is_whole else None
 
-    def all(
+    def run_all(
         self, jobs: Sequence[Job], workers: int, samples: "Sequence[Sample]" = ()
     ) -> Generator[tuple[int, Any], None, None]:
         """Yield each job's report and each sample's tally, with its index in `jobs + samples`.
@@ -171,7 +171,7 @@ class Searches(ExitStack):
         unless its own `max_states` stopped it.
         """
         with collector_paused():
-            stored = [*map(self.cached, jobs), *map(self._cached_tally, samples)]
+            stored = [*map(self.cached_report, jobs), *map(self._cached_tally, samples)]
         yield from ((at, result) for at, result in enumerate(stored) if result is not None)
         left = [at for at in range(len(jobs)) if stored[at] is None]
         unplayed = [[at] for at in range(len(jobs), len(stored)) if stored[at] is None]

@@ -18,13 +18,13 @@ from malachi_model.checker.model.mechanisms.formatting import (
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import (
     RUN,
-    entry_of,
     is_scripted,
-    known_kinds,
+    known_act_kinds,
     mode_of,
     model_of_scope,
     parse_name,
     scope_entries,
+    scope_entry,
     settings_named,
     with_repairs,
 )
@@ -46,8 +46,8 @@ SIZES_OF_FENCECORE = {
 SHOWN: tuple[tuple[Callable[[World], bool], Callable[[Parts], Parts]], ...] = (
     (lambda world: world.is_reshaped, of_ranges),
     (lambda world: world.has_brokers, of_copies),
-    (lambda world: world.is_read, of_reader),
-    (lambda world: world.is_commanded, of_calls),
+    (lambda world: world.has_consumer, of_reader),
+    (lambda world: world.is_calls_only, of_calls),
     (lambda world: world.script is not None, of_clients),
 )
 """The functions that format states, each with a predicate that says which scopes use it."""
@@ -187,18 +187,18 @@ def settings_of(base: str) -> tuple[str, ...]:
     return tuple(each for each in found if each is not None)
 
 
-def _settings_of_script(base: str) -> str:
+def _settings_hint(base: str) -> str:
     """Return the part of an error message that lists the settings of a scripted scope."""
     settings = (
         "faults=N, callers=today, leaders=alternating, messages=apart, repairs=NAME+NAME,"
         " without=NAME after -repaired"
     )
     if scope_named(f"{base}:acts=1") is not None:
-        settings += f", acts=N, kinds=all or some of kinds={'+'.join(known_kinds())}"
+        settings += f", acts=N, kinds=all or some of kinds={'+'.join(known_act_kinds())}"
     return f"after {base}: may come {settings}; put commas between them, and N is one digit"
 
 
-def _wrong_setting(base: str, settings: str) -> str:
+def _setting_error(base: str, settings: str) -> str:
     """Return an error message for the first of `settings` that the scope `base` rejects.
 
     `base` is a scope that follows a script. The result is empty if it accepts all settings.
@@ -207,7 +207,7 @@ def _wrong_setting(base: str, settings: str) -> str:
         if scope_named(f"{base}:{setting}") is not None:
             continue
         word, _, value = setting.partition("=")
-        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": known_kinds()}.get(word, ())
+        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": known_act_kinds()}.get(word, ())
         if known and (wrong := [each for each in value.split("+") if each not in known]):
             kind = "kind of act" if word == "kinds" else "repair"
             return f"{wrong[0]!r} is no {kind}; "
@@ -223,7 +223,7 @@ def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
     A repair cannot be added if the scope's `refused_by` in `scopes.toml` names it. If all are
     added, the second value is an empty string.
     """
-    refusing = entry_of(scope.name).get("refused_by", "")
+    refusing = scope_entry(scope.name).get("refused_by", "")
     refusing = refusing if refusing in repairs else ""
     return with_repairs(scope.name, {*repairs} - {refusing}), refusing
 
@@ -243,9 +243,7 @@ def no_such_scope(name: str) -> str:  # noqa: PLR0911 - one case for each kind o
             " rules: name a scope that begins with open- or client-"
         )
     if colon and is_scripted(base):
-        return (
-            f"there is no scope {name!r}: {_wrong_setting(base, given)}{_settings_of_script(base)}"
-        )
+        return f"there is no scope {name!r}: {_setting_error(base, given)}{_settings_hint(base)}"
     if not colon or scope_named(base) is None:
         scripts = [each for each in scope_entries() if is_scripted(each)]
         names = dict.fromkeys([*(each.name for each in SCOPES), *scripts])

@@ -33,10 +33,7 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
 
 
 def depth_mismatch_text(scope: Scope, report: Report) -> str:
-    """Return a message that names the first depth whose number of states differs from the record.
-
-    The record is `layers.txt`. The result is an empty string if no depth differs.
-    """
+    """Name the first depth whose state count differs from `layers.txt`; empty if none does."""
     recorded = recorded_layers(scope)
     for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
         if recorded and old != new:

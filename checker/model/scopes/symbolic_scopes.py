@@ -9,11 +9,11 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 IN_THE_END = "what it comes to in the end is judged on the graph of its plain states"
 REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
     (
-        lambda world: world.is_read,
+        lambda world: world.has_consumer,
         "its pages are made of single records; `malachi-model prove` judges them for all integers",
     ),
     (
-        lambda world: world.is_commanded,
+        lambda world: world.is_calls_only,
         "nothing is produced in it, so that no integer of it can be any other",
     ),
     (lambda world: world.is_reshaped, "its records are told apart by their keys, one by one"),

@@ -22,18 +22,12 @@ def idle_reasons() -> Mapping[tuple[str, str], str]:
 
 
 def why_vacuous(scope: str, law: str) -> str:
-    """Return why an invariant's precondition is never met in a scope, or an empty string.
-
-    The reason comes from `idle.toml`.
-    """
+    """Return the reason in `idle.toml` why a scope never meets a precondition, or `""`."""
     return idle_reasons().get((scope, law), "")
 
 
 def why_never_met(law: str) -> str:
-    """Return why it is acceptable that no scope meets an invariant's precondition.
-
-    The reason is declared with the invariant. The result is an empty string if there is none.
-    """
+    """Return the invariant's declared reason why no scope meets its precondition, or `""`."""
     premise = premises().get(law)
     return "" if premise is None else premise.never
 

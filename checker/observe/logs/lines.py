@@ -13,7 +13,7 @@ from pathlib import Path
 
 import orjson
 
-from malachi_model.checker.model.calls.terms import MalformedError, count, excerpt, field, text
+from malachi_model.checker.model.calls.terms import MalformedError, count, field, line_excerpt, text
 from malachi_model.checker.observe.histories.formats import OURS, PACKED
 from malachi_model.checker.observe.logs import log_format, otlp
 from malachi_model.checker.observe.logs.broker_names import BrokerNames
@@ -304,7 +304,7 @@ class LogFile:
             self._report_flaw("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
             self._report_flaw(
-                "other", Exit.OK, number, f"skipped, as it is no event: {excerpt(raw)}"
+                "other", Exit.OK, number, f"skipped, as it is no event: {line_excerpt(raw)}"
             )
 
     def _read_footer(self, number: int, footer: Line) -> bool:

@@ -14,7 +14,7 @@ from orjson import dumps, loads
 from malachi_model.checker.model.calls import recorded_calls, terms
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
-from malachi_model.checker.model.calls.repairs import repairs_in, rules_with
+from malachi_model.checker.model.calls.repairs import repairs_in_header, rules_with
 from malachi_model.checker.model.calls.rules import view_with_own_command
 from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole
 from malachi_model.checker.model.calls.wire_codecs import Reader
@@ -125,7 +125,7 @@ def parse_header(line: Line) -> LogHeader:
     for name, known in choices.items():
         if line.get(name, known[0]) not in known:
             raise terms.wrong_value(name, " or ".join(known), line[name])
-    header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
+    header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in_header(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
     if "skew_ms" in line:

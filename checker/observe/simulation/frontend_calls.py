@@ -320,7 +320,7 @@ class ClusterEffects(PredictionEffects):
             is_brought = replied.is_answered and host.rules.bring is not view_with_own_command
             came = replied.came if is_brought else None
             made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
-        elif isinstance(effect, environment.ReplicateEffect) and self._functions.has(kind):
+        elif isinstance(effect, environment.ReplicateEffect) and self._functions.has_callback(kind):
             got = self._functions.replicate(dispatch_of(effect))
             stored = [
                 each for each in host.flush_changes(is_in_call=True) if isinstance(each, Copied)
@@ -329,7 +329,7 @@ class ClusterEffects(PredictionEffects):
             made = Exchanged(
                 effect, got, is_done, None, stored[0].reached if stored else frozenset()
             )
-        elif isinstance(effect, environment.ReadEffect) and self._functions.has(kind):
+        elif isinstance(effect, environment.ReadEffect) and self._functions.has_callback(kind):
             got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
             made = Exchanged(effect, got)
         self.made.append(made)

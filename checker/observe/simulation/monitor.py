@@ -55,7 +55,9 @@ def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientH
     for number, (event, after, also) in enumerate(run.events, 1):
         is_opaque = isinstance(event, Event) and event.frontend not in references
         if event.reply is not ABORTED:
-            for invariant, findings in judge.take(event, before, after, also, is_opaque=is_opaque):
+            for invariant, findings in judge.check_event(
+                event, before, after, also, is_opaque=is_opaque
+            ):
                 name, who = invariant.__name__, event.frontend or "somebody"
                 known = f" This is {' and '.join(findings)}." if findings else ""
                 text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"

@@ -39,8 +39,8 @@ def _case_of_steps(
     plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if is_bound else {})
     transcript = Transcript(heading.name, plane, has_replicas=has_replicas, is_exact=True)
     with suppress(MalformedError):  # an implementation went its own way where it is free to
-        transcript.write(RunStep((), world.authority), [*played])
-    return transcript.case(heading)
+        transcript.add_run(RunStep((), world.authority), [*played])
+    return transcript.as_case(heading)
 
 
 def _heading(run: SeedRun, about: str, clause: str) -> Heading:

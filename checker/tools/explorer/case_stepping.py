@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.call_cases import STAGES, CallCaseRun, SavedMessage
 from malachi_model.checker.model.cases.case_files import toml_value
-from malachi_model.checker.model.cases.case_judge import checked_invariants, snapshot
+from malachi_model.checker.model.cases.case_judge import checked_invariants, take_snapshot
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, CallStep, MessageStep
 from malachi_model.checker.model.cases.machine import MadeCall
 from malachi_model.checker.model.invariants.bindings import all_invariants
@@ -102,10 +102,10 @@ class CallStepper:
         if self._at is not path[-1]:
             self._run = CallCaseRun(self.case)
             for number, earlier in enumerate(self.steps(path), 1):
-                self._run.play(number, earlier)
+                self._run.run_and_check(number, earlier)
         run, number, self._at = self._run, len(path), None
         try:
-            made = run.play(number, step)
+            made = run.run_and_check(number, step)
         except MalformedError as error:
             raise ExplorerError(str(error)) from None
         broken = tuple(each for each in run.broken if each.step == number)
@@ -183,7 +183,10 @@ class CallStepper:
         """Return the case runner's current state, as it is after `step`."""
         run = self._run
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
-        now, topics = snapshot(machine, caller), run.judge.of(caller).history.topics.values()
+        now, topics = (
+            take_snapshot(machine, caller),
+            run.judge.judge_for(caller).history.topics.values(),
+        )
         cluster, offers = DrawnCluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
         for each, log in now.logs.items():
             cluster.copies[each] = {PRIMARY: log}
@@ -205,7 +208,7 @@ class CallStepper:
                 fate = MessageStep(verb, name, item)
                 token = slug(f"{verb} {title}")
                 offers.append((Choice(token, describe_next(fate), groups[verb]), fate))
-        return CaseSnapshot(step, cluster, run.shown(), offers, heard)
+        return CaseSnapshot(step, cluster, run.encoded_state(), offers, heard)
 
 
 def follows_case(path: Path) -> bool:

@@ -203,7 +203,7 @@ def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool
             cluster.brokers = {each: each not in value.down for each in sorted(known | value.down)}
             cluster.now = value.now
             for each, broker in sorted(value.damaged):
-                cluster.facts[OTHERS][f"{part.place(each)} at {broker}"] = "damaged"
+                cluster.facts[OTHERS][f"{part.segment_label(each)} at {broker}"] = "damaged"
         case Callers():
             for who, begun in sorted(value.refreshes.items()):
                 cluster.reads += [(who, each.read.view) for each in begun if each.read]

@@ -242,7 +242,7 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
 @pytest.mark.slow
 def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
     model = finding_named("F66").build()
-    case = transcript_of(model, search(model).trace, "F66").case(Heading("F66"))
+    case = transcript_of(model, search(model).trace, "F66").as_case(Heading("F66"))
     (tmp_path / "F66.toml").write_text(text_of(case), "utf-8")
 
     scenario = ["conform", "run", "--scenarios", str(tmp_path / "F66.toml")]

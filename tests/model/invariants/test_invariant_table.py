@@ -150,7 +150,7 @@ def acknowledged_run():
     stored = Instant(plane.view, Map({sent.segment_id: copies}))
     moments = [first, Instant(plane.view), stored, stored]
     for at, event in enumerate(calls.events):
-        assert judge.take(event, moments[at], moments[at + 1]) == []
+        assert judge.check_event(event, moments[at], moments[at + 1]) == []
     return judge, stored
 
 
@@ -161,7 +161,7 @@ def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(leng
     plane, reply = vnodes.command(before.plane, seal)
 
     event = OuterEvent("authority_command", {"command": seal}, reply)
-    broken = judge.take(event, before, before._replace(plane=plane))
+    broken = judge.check_event(event, before, before._replace(plane=plane))
 
     assert [each.invariant.__name__ for each in broken][:1] == [
         "acknowledged_records_lie_below_the_edge"
@@ -172,7 +172,7 @@ def test_an_invariant_is_reported_once_in_a_run():
     judge, before = acknowledged_run()
     after, drop = before._replace(copies=Map({segment_of(0): Map()})), {"segment": segment_of(0)}
 
-    first = judge.take(OuterEvent("store_drop", drop), before, after)
+    first = judge.check_event(OuterEvent("store_drop", drop), before, after)
 
     assert "no_copy_goes_that_the_control_plane_names" in [it.invariant.__name__ for it in first]
-    assert judge.take(OuterEvent("store_drop", drop), before, after) == []
+    assert judge.check_event(OuterEvent("store_drop", drop), before, after) == []

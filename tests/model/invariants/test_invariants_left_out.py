@@ -155,7 +155,7 @@ def harm_in(call, change):
     before, first = Instant(plane), next(it.event for it in events if it.event.call == call)
     for event, after, also in events:
         shown = event._replace(reply=change(event.reply)) if event is first else event
-        found |= {each.invariant.__name__ for each in judge.take(shown, before, after, also)}
+        found |= {each.invariant.__name__ for each in judge.check_event(shown, before, after, also)}
         before = after
     return found & harm.INVARIANTS.keys()
 

@@ -27,7 +27,7 @@ QUICK = [
     scope
     for scope in SCOPES
     if scope.level is Level.QUICK
-    if (world := settings_named(scope.name)) and world.is_commanded
+    if (world := settings_named(scope.name)) and world.is_calls_only
 ]
 
 
