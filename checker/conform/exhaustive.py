@@ -32,6 +32,7 @@ from malachi_model.checker.model.calls.environment import ANSWERS, Coming, Injec
 from malachi_model.checker.model.calls.events import Event, observed_rules
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.rules import NOW, Profile
+from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown
@@ -41,6 +42,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, ReadReply
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy
 
 
@@ -69,8 +71,9 @@ class Transition:
 
     def __str__(self) -> str:
         # Lists of known failures hold the names, so a field that came later shows only when set.
-        before = shown(self.before).replace(f", guessed={shown(frozenset())}", "")
-        before = before.replace(f", durable={shown(Map())}, closed={shown(Map())}", "")
+        before = shown(self.before).replace(f", durable={shown(Map())}, closed={shown(Map())}", "")
+        for name, default in {"guessed": frozenset(), **UNREAD}.items():
+            before = before.replace(f", {name}={shown(default)}", "")
         said = f"{self.op} {before} {shown(self.args)} {shown(self.heard)}"
         return f"{said} {shown(self.read)}" if self.read else said
 
@@ -105,7 +108,8 @@ def transition_of(event: Event) -> Transition:
     )
     replies = tuple(each.answer for each in event.effects if each.kind == "read")
     args = tuple(event.args.items())
-    return Transition(event.call, event.before, args, heard, event.after, replies)
+    before, after = replace(event.before, **UNREAD), replace(event.after, **UNREAD)
+    return Transition(event.call, before, args, heard, after, replies)
 
 
 LEARNT = (

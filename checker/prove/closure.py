@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
+from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.model.mechanisms import variables
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, symbolic_len
 from malachi_model.checker.prove.start_states import FIRST_VIEW, first_replicas, sealed_replica_sets
@@ -55,7 +56,7 @@ def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any
 def _frontend_has_assumed_form(old: Frontend, new: Frontend) -> bool:
     """Return whether a step left a frontend in the form that the start states assume."""
     kept = ("options", "journal", "durable", "closed")
-    by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, "view"})
+    by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, *UNREAD, "view"})
     parts = (getattr(new, name) for name in by_range)
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from malachi_model.checker.model.calls.unread_fields import names_read
 from malachi_model.checker.model.defects.defects import FAULTS
 from tests import record
 from tests.record import ROOT, RefusedError, figures, record_figures, with_states
@@ -63,3 +64,18 @@ def test_sizes_that_a_failing_check_has_written_are_taken_back(tmp_path, monkeyp
 def test_a_command_that_fails_is_a_refusal():
     with pytest.raises(RefusedError, match="check nowhere"):
         record.run_command("check", "nowhere")
+
+
+@pytest.mark.parametrize(
+    ("source", "is_read"),
+    [
+        ("front.shown", True),
+        ('getattr(front, "shown")', True),
+        ("case Frontend(\n    shown=True,\n):", True),
+        ("shown: bool = False", False),
+        ("replace(front, shown=True)", False),
+        ("front.shown_at", False),
+    ],
+)
+def test_a_field_is_read_by_an_attribute_a_string_or_a_pattern(source, is_read):
+    assert ("shown" in names_read(source)) is is_read

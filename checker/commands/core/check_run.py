@@ -15,6 +15,7 @@ from malachi_model.checker.commands.core.check_report import detail_lines, recor
 from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.unread_fields import unread_field_lines
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import record_counts
@@ -31,7 +32,6 @@ from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.unread_fields import unread_field_lines
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search

@@ -13,6 +13,7 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, cast
 
+from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import cluster_steps, invariant, lemma
 from malachi_model.checker.prove.durability.formulas import equal
@@ -141,7 +142,7 @@ class AnyFrontend:
         """Record the proof goal that the frontend still satisfies the invariant after a call."""
         scene, before = self.scene, self.front
         changed = {}
-        for each in fields(Frontend):
+        for each in (it for it in fields(Frontend) if it.name not in UNREAD):
             new = getattr(after, each.name)
             while isinstance(new, lemma.MaybeForgotten):  # what holds of an entry holds without it
                 new = new.source

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
+from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.durability.scenes import Scene, any_integer
 from malachi_model.checker.prove.paths import Draw, ExcludedError, active_draw
@@ -134,7 +135,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
     }
     try:
         after = _reference_function(name)(front, *(made[kind]() for kind in helper.takes))
-        for each in fields(Frontend):
+        for each in (it for it in fields(Frontend) if it.name not in UNREAD):
             old, new = getattr(front, each.name), getattr(after, each.name)
             is_allowed = each.name in helper.changes
             scene.require(

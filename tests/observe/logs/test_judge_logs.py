@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.conform.faulty import READS, broker_with_bug, faulty_broker_named
 from malachi_model.checker.model.calls.terms import to_json_line
+from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
 from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.lines import events_from_lines
@@ -162,7 +163,7 @@ def test_a_fault_is_found_without_stamps():
 def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
     others = {"options", "view", "journal", "guessed"} | {"durable", "closed"}  # of the repairs
 
-    assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others}
+    assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others, *UNREAD}
 
 
 @pytest.mark.slow
