@@ -1,4 +1,4 @@
-"""Serves the reference or a defective broker: `python -m malachi_model.checker.conform`.
+"""Serves the reference or a defective frontend: `python -m malachi_model.checker.conform`.
 
 This is the same as `malachi-model conform serve`, but starts faster.
 """
@@ -12,7 +12,7 @@ from malachi_model.checker.support.wording import DataFileError
 
 
 def main() -> None:
-    """Serve the reference or a defective broker, as the options say, until `bye` arrives."""
+    """Serve the reference or a defective frontend, as the options say, until `bye` arrives."""
     parser = argparse.ArgumentParser(prog="python -m malachi_model.checker.conform")
     parser.add_argument("--tcp", action="store_true")
     parser.add_argument("--wrong", metavar="DEFECT")
@@ -31,7 +31,7 @@ def main() -> None:
 
         broker = faulty.faulty_broker_named(given.wrong)
         if broker is None:
-            parser.error(f"there is no defective broker {given.wrong}")
+            parser.error(f"there is no defective frontend {given.wrong}")
         adapter = broker.adapter(repairs)
     if given.tcp:
         serve_socket(adapter)

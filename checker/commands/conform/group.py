@@ -76,7 +76,7 @@ def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> 
         if broker is None:
             names = [each.name for each in FAULTY_BROKERS]
             hint = "malachi-model conform list --wrong"
-            raise unknown_name("defective broker", wrong, names, hint)
+            raise unknown_name("defective frontend", wrong, names, hint)
         adapter = broker.adapter(repairs)
     if tcp:
         serve_socket(adapter)
@@ -134,10 +134,12 @@ def run_smoke_test(bench: Bench) -> PlayResult:
 @click.option(
     "--wrong",
     is_flag=True,
-    help="List the defective brokers: copies of the reference, each with one defect.",
+    help="List the defective frontends: copies of the reference, each with one defect.",
 )
 @click.option(
-    "--caught", is_flag=True, help="Test each defective broker, and show which scenario catches it."
+    "--caught",
+    is_flag=True,
+    help="Test each defective frontend, and show which scenario catches it.",
 )
 @click.option(
     "--coverage",
@@ -171,7 +173,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
 
 
 def print_catching_scenarios() -> int:
-    """Print the scenario that catches each defective broker; return BROKEN if one survives."""
+    """Print the scenario that catches each defective frontend; return BROKEN if one survives."""
     every = [(broker, where_caught(broker, shipped_scenarios())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
     for broker, found in every:
@@ -182,7 +184,7 @@ def print_catching_scenarios() -> int:
         say(f"{broker.name:<5} {broker.title:<34} {where}")
     caught = [found for _, found in every if found is not None]
     few = sum(found.shrunk <= FEW for found in caught)
-    say(f"{len(caught)} of {len(every)} defective brokers are caught")
+    say(f"{len(caught)} of {len(every)} defective frontends are caught")
     say(
         f"{few} of {len(every)} ({few / len(every):.0%}) are shown in {FEW} calls or fewer, none of"
         " which can be left out"

@@ -173,7 +173,7 @@ class ClusterOptions:
 @click.option(
     "--frontends",
     metavar="A,B,...",
-    help="What each frontend is: `reference`, `adapter` (yours), or a defective broker such as"
+    help="What each frontend is: `reference`, `adapter` (yours), or a defective frontend such as"
     " `D03`. By default three of the reference, or two of yours and one of the reference.",
 )
 @click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
@@ -342,7 +342,7 @@ def cluster_repairs(asked: ClusterOptions, remotes: list[AdapterMember]) -> tupl
 def cluster_members(
     names: list[str], remotes: Iterable[AdapterMember], repairs: Collection[str]
 ) -> Iterator[implementations.Member]:
-    """Yield each frontend's implementation: an adapter, the reference or a defective broker."""
+    """Yield each frontend's implementation: an adapter, the reference or a defective frontend."""
     left = iter(remotes)
     for name in names:
         if name == OWN:

@@ -40,7 +40,7 @@ def explain(name: str, form: Form) -> int:
 
     ID is a clause (ROL-3), an invariant, a defect (D02), a finding (F6), a hole (expired-range), a
     repair, a remedy (F1-remedy), an assumption (A1), a scope, a chapter, a lesson, a call, a
-    conformance scenario, a defective broker, or a check or anomaly of `judge`. It can also be a
+    conformance scenario, a defective frontend, or a check or anomaly of `judge`. It can also be a
     word of the manual (latch, "control plane"), a mode (raft), a level (L2) or a protocol
     generation (G3). Letter case and leading zeros do not matter. An id with several meanings gets
     all of them.

@@ -148,7 +148,7 @@ class ComparisonReport:
         for broker, suite in (results.SIDES, results.SIDES[::-1]):
             if failing := result.failing(broker):
                 said = f"{counted(len(failing), 'scenario')} of the {suite} suite"
-                yield f"A broker that behaves like the {broker} version fails {said}."
+                yield f"A frontend that behaves like the {broker} version fails {said}."
         if result.differences and result.scenarios and not result.verdicts:
             yield "No scenario that was played changes its verdict."
         names = [each.name for each in result.scopes]
