@@ -9,14 +9,16 @@ from malachi_model.checker.report.citations import ROOT
 CONCEPTS = "docs/guides/concepts.md"
 OVERVIEW = "spec/index.md"
 LIVE = "docs/reference/live.md"
+PROMISES = "docs/reference/promises.md"
+ITALIC = re.compile(r"(?<![*\w])\*(\w[\w -]*)\*(?!\*)")
 
 Definitions = Mapping[str, tuple[tuple[str, str], ...]]
 """For each word, the (label, text) pairs that describe it."""
 
 
 def strip_markdown(markdown: str) -> str:
-    """Return a line of Markdown without links and emphasis."""
-    return re.sub(r"\[([^]]+)]\([^)]+\)", r"\1", markdown).replace("*", "")
+    """Return a line of Markdown without links and italics."""
+    return ITALIC.sub(r"\1", re.sub(r"\[([^]]+)]\([^)]+\)", r"\1", markdown))
 
 
 def table_rows(file: str, first: str) -> Iterator[dict[str, str]]:
@@ -36,21 +38,44 @@ def overview_bullets(heading: str) -> list[str]:
     return re.findall(r"(?m)^- (.+)", section.partition("\n## ")[0])
 
 
+def italic_terms(file: str) -> Iterator[tuple[str, str]]:
+    """Yield each term that a page sets in italics, with the paragraph or list item that has it.
+
+    Code and tables are left out.
+    """
+    text = (ROOT / file).read_text("utf-8-sig")
+    for line in re.sub(r"(?ms)^```.*?^```$|^\|.*?$", "", text).splitlines():
+        for term in ITALIC.findall(re.sub(r"`[^`]+`", "", line)):
+            yield term, strip_markdown(line.removeprefix("- "))
+
+
 @cache
 def word_definitions() -> Definitions:
-    """Return the definition of each word in the Concepts guide and the protocol's overview."""
-    found = {
-        word: (("it means", strip_markdown(item)), ("defined in", OVERVIEW))
-        for item in overview_bullets("The terms")
-        for word in re.findall(r"\*([^*]+)\*", item)
-    }
-    return found | {
-        row["word"]: (
-            ("it means", row["meaning"]),
-            ("example", row.get("example", "")),
-            ("defined in", CONCEPTS),
-        )
+    """Return the definition of each word.
+
+    It comes from the first of these that has the word: the tables of the Concepts guide, the terms
+    of the protocol's overview, and the paragraph of the manual that sets the word in italics.
+    """
+    pages = sorted(each.relative_to(ROOT).as_posix() for each in (ROOT / "docs").rglob("*.md"))
+    concepts = (
+        (word, row["meaning"], CONCEPTS)
         for row in table_rows(CONCEPTS, "word")
+        for word in row["word"].split(", ")
+    )
+    terms = ((term, text, page) for page in (OVERVIEW, *pages) for term, text in italic_terms(page))
+    found: dict[str, tuple[tuple[str, str], ...]] = {}
+    for word, meaning, page in (*concepts, *terms):
+        found.setdefault(word.lower(), (("it means", meaning), ("defined in", page)))
+    return found
+
+
+@cache
+def excuses() -> Definitions:
+    """Return the cause of each excuse, the condition that it suspends, and when it ends."""
+    about = "An excuse is a reason for which an answer to a client may fail or be stale."
+    return {
+        row.pop("excuse"): (("about", about), *row.items(), ("defined in", PROMISES))
+        for row in table_rows(PROMISES, "excuse")
     }
 
 

@@ -368,6 +368,7 @@ OTHERS = (
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),
+    word_catalogue("excuse", glossary.excuses),
     word_catalogue("word", glossary.word_definitions),
 )
 PROOF = Catalogue("invariant of the proof", proof_invariants, describe_proof_invariant)

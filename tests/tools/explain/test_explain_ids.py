@@ -22,6 +22,7 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.promises.excuses import EXCUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.observe.histories import anomalies
 from malachi_model.checker.observe.live.live_run import Generation
@@ -81,6 +82,7 @@ IDS = {
     "control plane command": [name for each in clauses() for name in each.commands],
     "mode": ["raft", "authoritative", "memory"],
     "protocol generation": get_args(Generation),
+    "excuse": names(EXCUSES),
     "word": ["latch", "head", "control plane", "tally", "edge", "hole", "claim", "invariant"],
     "reply": [name for each in clauses() for name in each.replies],
 }

@@ -1,0 +1,74 @@
+"""`explain` knows the words that reports print."""
+
+import re
+from pathlib import Path
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.commands.tools.explain import look_up
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.promises.excuses import EXCUSES
+from malachi_model.checker.report import glossary
+from malachi_model.checker.search import report
+from malachi_model.spec import vocabulary
+
+ROOT = Path(__file__).parents[3]
+PRINTED = "".join(each.read_text("utf-8") for each in (ROOT / "tests" / "golden").glob("*.txt"))
+ORDINARY_TYPES = {"count", "source", "dispatch", "fencing", "origin"}
+"""The types of the protocol whose names reports use only in their everyday sense."""
+TERMS = (
+    "ancestor audit auditor awaits batch follower harm horizon incarnation leader log migration"
+    " mutant orphan overrun owes quorum ring seed settle shard sweep symmetry tail violation walk"
+)
+"""The technical words that are neither a verdict nor a type."""
+
+
+def printed_types():
+    names = {name.lower() for name in vars(vocabulary) if re.fullmatch(r"[A-Z][a-z]+", name)}
+    own = {each for each in names if is_own_type(each.capitalize())}
+    return sorted(each for each in own - ORDINARY_TYPES if re.search(rf"\b{each}\b", PRINTED))
+
+
+def is_own_type(name):
+    return getattr(vocabulary, name).__module__ == vocabulary.__name__
+
+
+WORDS = {
+    "verdicts": [*get_args(report.Verdict), *get_args(case_types.Verdict)],
+    "types": printed_types(),
+    "terms": TERMS.split(),
+}
+
+
+@pytest.mark.parametrize("source", WORDS)
+def test_every_word_of_the_reports_has_a_definition(source):
+    assert len(WORDS[source]) > 5
+    for word in WORDS[source]:
+        assert "word" in {each.kind for each in look_up(word)[1]}, word
+
+
+@pytest.mark.parametrize("excuse", EXCUSES, ids=lambda each: each.name)
+def test_an_excuse_is_explained_as_the_model_has_it(excuse):
+    (entry,) = (each for each in look_up(excuse.name)[1] if each.kind == "excuse")
+
+    facts = dict(entry.facts)
+    assert (facts["cause"], facts["suspends"], facts["until"]) == excuse[1:4]
+
+
+def test_a_term_in_italics_is_defined_by_its_paragraph(tmp_path):
+    page = tmp_path / "page.md"
+    page.write_text(
+        "- A *hot key* is in `open-*` and `client-*`.\n\n"
+        "**Bold** text.\n\n| *cell* |\n\n```\n*code*\n```\n"
+    )
+
+    assert [term for term, _ in glossary.italic_terms(page)] == ["hot key"]
+    assert glossary.word_definitions()["stamp"][0][1].startswith("A stamp is the part of")
+
+
+def test_the_concepts_define_no_word_twice():
+    rows = glossary.table_rows(glossary.CONCEPTS, "word")
+    words = [word for row in rows for word in row["word"].split(", ")]
+
+    assert len(words) == len(set(words))
