@@ -6,7 +6,7 @@ what clients ask and are told. Text, diagrams and the explorer all show the resu
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import Any, Literal
 
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
@@ -16,6 +16,7 @@ from malachi_model.checker.model.cluster.cluster import (
     CONTROL,
     SURROUNDINGS,
     Cluster,
+    command_lands,
     error_of,
     records_text,
 )
@@ -161,7 +162,7 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
     tasks = list(tasks_in(step, before, label))
     for number, (stepper, parts, task, fault_at) in enumerate(tasks, 1):
         cluster = _ClientTraced(replace(stepper.setup, holes=None), stepper.rules, parts)
-        events = cluster.play(task, fault_at)
+        events = cluster.events_of_task(task, fault_at)
         log.holes |= {each.name for each in cluster.facts if isinstance(each, facts.HoleOpened)}
         if number < len(tasks) and (cluster.control, cluster.disks) == parts[CONTROL:SURROUNDINGS]:
             continue
@@ -170,7 +171,8 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
             for front, fact in cluster.told.get(at, ()):
                 log.messages.append(_client_message(front, fact))
             for each in events[at : at + 1]:
-                log.add(each.event, each.after.plane)
+                late = {"is_late": True} if task.name == command_lands.__name__ else {}
+                log.add(each.event._replace(args={**each.event.args, **late}), each.after.plane)
         log.add_listing(first, cluster.control)
 
 
@@ -257,6 +259,10 @@ class _MessageLog:
             listed = _listing(plane) | ({} if merged(plane).segments else {"segments": "none"})
             self.messages.append(_note(PLANE, f"now lists {_entries(listed)}"))
 
+    def _sent(self) -> list[Message]:
+        """Return the messages of the run so far."""
+        return [*(it for step in self._earlier for it in step.messages), *self.messages]
+
     def _add_query(self, event: Event) -> None:
         """Add a client's read or query. Pages that continue one another share one answer."""
         front, args, reply = event.frontend, event.args, event.reply
@@ -270,10 +276,11 @@ class _MessageLog:
             self.messages.append(Message("says", CLIENT, front, _query_text(event)))
         self.messages += _request_messages(event)
         if event.call in READS and not (event.effects or error_of(reply)):
+            stop = "asks no broker" if reply is event.reply else "reads no further"
             counters = (
                 f"{_words(it)} at {event.before.offsets.get(it, 0)}" for it in _sources(event)
             )
-            self.messages.append(_note(front, f"asks no broker; counters: {', '.join(counters)}"))
+            self.messages.append(_note(front, f"{stop}; its counters: {', '.join(counters)}"))
         said = _words(reply)
         if isinstance(reply, Page):
             said += f", {counted(len(reply.skips), 'skip')}" * bool(reply.skips)
@@ -288,7 +295,7 @@ class _MessageLog:
         if call in ANSWERS:
             kind, answer = ANSWERS[call]
             wanted = kind, args["roll"].segment_id if "roll" in args else args["segment"]
-            sent = (*(it for step in self._earlier for it in step.messages), *self.messages)
+            sent = self._sent()
             for request in [it for it in sent if (it.sender, it.request) == (front, wanted)][-1:]:
                 yield Message("answers", request.receiver, front, answer.format_map(args))
         if call == "refresh" and (news := _news(event.before.view, args["read"].view)):
@@ -297,7 +304,12 @@ class _MessageLog:
     def _outer_messages(self, event: OuterEvent) -> Iterator[Message]:
         """Yield the messages of an event at a broker or at the control plane."""
         call, args = event.call, event.args
-        if call == "authority_command":
+        if call == "authority_command" and args.get("is_late"):
+            text = _command_text(args["command"])
+            senders = [OTHER, *(it.sender for it in self._sent() if it.text.startswith(text))]
+            yield Message("says", senders[-1], PLANE, f"late: {text}")
+            yield _note(PLANE, f"answers to nobody: {_words(event.reply)}")
+        elif call == "authority_command":
             yield from _command_messages(OTHER, args["command"], event.reply)
         if not call.startswith("store_"):
             return
@@ -380,7 +392,7 @@ def _command_text(command: commands.Command) -> str:
         case commands.CommitOffset(group, topic, positions):
             said = f"of group {group} in {topic}: {_words(positions)}"
         case _:
-            said = " ".join(_words(getattr(command, each)) for each in command.__match_args__)
+            said = " ".join(_words(getattr(command, each.name)) for each in fields(command))
     return f"{command.tag} {said}"
 
 
@@ -418,8 +430,8 @@ def _words(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind 
             return f"source {source}, offset {offset}"
         case Record():
             return f'"{records_text([value])}"'
-        case tuple():
-            return " ".join(map(_words, value)) or "nothing"
+        case tuple() | None:
+            return " ".join(map(_words, value or ())) or "nothing"
         case Map():
             return ", ".join(f"{_words(key)} at {_words(each)}" for key, each in value.items())
         case replies.Appended(last):
@@ -429,7 +441,7 @@ def _words(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind 
         case replies.Failed() | replies.Unexpected():
             return f"fails: {error_of(value)}"
         case replies.Refusal():
-            details = (_words(getattr(value, each)) for each in value.__match_args__)
+            details = (_words(getattr(value, each.name)) for each in fields(value))
             return " ".join(("refused:", value.name, *details))
         case replies.Ok() | replies.Eof():
             return type(value).__name__.lower()

@@ -64,7 +64,7 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
         ("F6", 3, "refused: "),
         ("F15", 3, "segments: none"),
         ("F50", 6, "refused: sealed at 0"),
-        ("F42", 5, "asks no broker; counters: r0 at 0"),
+        ("F42", 5, "asks no broker; its counters: r0 at 0"),
         ("F29", 2, "now lists position of group g in t"),
     ],
 )
@@ -102,6 +102,15 @@ def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
 
     assert arrows(reaches) == [("f1", "b3", 'append "f1.1.1" to r0.s0')]
     assert arrows(answered) == [("b3", "f1", "stored, last offset 0")]
+
+
+@pytest.mark.parametrize("name", ["F26", "F85"])
+def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(name):
+    steps = diagram_of_finding(name).steps
+
+    (lost,) = (it for step in steps for it in step.messages if it.kind == "loses")
+    (landing,) = (step for step in steps if step.holes)
+    assert arrows(landing) == [(lost.sender, PLANE, f"late: {lost.text.rpartition(' (')[0]}")]
 
 
 def test_a_lost_answer_is_shown_as_lost():

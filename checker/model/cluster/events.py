@@ -86,7 +86,7 @@ class Traced(Cluster):
         self._task = task.name
         super().perform(task)
 
-    def play(self, task: Task, fault_at: int | None) -> list[Happened]:
+    def events_of_task(self, task: Task, fault_at: int | None) -> list[Happened]:
         """Run a task, with its messages if atomic and a fault at `fault_at`; return the events."""
         self.is_whole, self.fault_at = task.is_whole, fault_at
         self.scripted = task.fault.split(" and ") if task.fault else []

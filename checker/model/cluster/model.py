@@ -140,7 +140,7 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
     return [
         event
         for stepper, parts, task, fault_at in tasks_in(step, before, label)
-        for event in Traced(stepper.setup, stepper.rules, parts).play(task, fault_at)
+        for event in Traced(stepper.setup, stepper.rules, parts).events_of_task(task, fault_at)
     ]
 
 
