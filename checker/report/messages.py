@@ -168,8 +168,7 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
             continue
         first = len(log.messages)
         for at in range(len(events) + 1):
-            for front, fact in cluster.told.get(at, ()):
-                log.messages.append(_client_message(front, fact))
+            log.messages += cluster.told.get(at, ())
             for each in events[at : at + 1]:
                 late = {"is_late": True} if task.name == command_lands.__name__ else {}
                 log.add(each.event._replace(args={**each.event.args, **late}), each.after.plane)
@@ -177,17 +176,38 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
 
 
 class _ClientTraced(Traced):
-    """A traced cluster that also records what producers ask and are told."""
+    """A traced cluster that also records the messages of producers and of recoveries."""
 
     def __init__(self, *given: Any) -> None:  # noqa: ANN401 - see `Traced`
         super().__init__(*given)
-        self.told: dict[int, list[tuple[str, ClientFact]]] = {}
-        """The producers' facts, each with its frontend, by the number of events before them."""
+        self.told: dict[int, list[Message]] = {}
+        """The messages that no event has, by the number of events before them."""
 
     def report(self, fact: facts.Fact) -> None:
         super().report(fact)
         if isinstance(fact, ClientFact):
-            self.told.setdefault(len(self.events), []).append((self.name, fact))
+            self.told.setdefault(len(self.events), []).append(_client_message(self.name, fact))
+
+    def emit(self, happening: happenings.Happening) -> None:
+        super().emit(happening)
+        if isinstance(happening, happenings.Measured):
+            shown = [each for some in self.told.values() for each in some]
+            new = [each for each in _probes(self.name, happening) if each not in shown]
+            self.told.setdefault(len(self.events), []).extend(new)
+
+
+def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
+    """Yield the replicas' answers to a recovery if they differ, and the end that it chooses."""
+    replicas, answers, end = measured.segment.replica_set, measured.answers, measured.end
+    if len({answers.get(each) for each in replicas}) == 1:
+        return
+    for each in replicas:
+        if each in answers:
+            yield Message("answers", each, front, f"recovery: its copy ends at {answers[each]}")
+        else:
+            yield Message("loses", front, each, f"recovery: {each} gives no answer")
+    if end is not None and end != answers.get(replicas[0]):
+        yield _note(front, f"takes {end} for the end that a majority holds")
 
 
 def _client_message(front: str, fact: ClientFact) -> Message:
@@ -277,9 +297,7 @@ class _MessageLog:
         self.messages += _request_messages(event)
         if event.call in READS and not (event.effects or error_of(reply)):
             stop = "asks no broker" if reply is event.reply else "reads no further"
-            counters = (
-                f"{_words(it)} at {event.before.offsets.get(it, 0)}" for it in _sources(event)
-            )
+            counters = (_counter(event.before, each) for each in _sources(event))
             self.messages.append(_note(front, f"{stop}; its counters: {', '.join(counters)}"))
         said = _words(reply)
         if isinstance(reply, Page):
@@ -410,6 +428,13 @@ def _sources(event: Event) -> tuple[RangeId, ...]:
     """Return the ancestors of the range that a call reads, as its view has them, and that range."""
     block = merged(event.before.view).ranges.get(event.args["range"])
     return (*(block.parents if block else ()), event.args["range"])
+
+
+def _counter(front: Frontend, range_id: RangeId) -> str:
+    """Return a frontend's counter of a range, with its durable mark if that is lower."""
+    counter = front.offsets.get(range_id, 0)
+    mark = front.durable.get(range_id, counter)
+    return f"{_words(range_id)} at {counter}" + f" (durable up to {mark})" * (mark < counter)
 
 
 def _position(event: Event, cursor: object) -> str:

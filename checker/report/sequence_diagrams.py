@@ -224,7 +224,10 @@ class _Canvas:
         is_bad = kind == "loses" or re.search(r"(refused|fails):", message.text)
         ends = min(start, end) + 2, max(start, end) - 2
         self.draw_text("refused" if is_bad else kind, message.text, *ends, fits=True)
-        y, stop = self.y - EDGE + 2, start + (end - start) * 3 // 4 if kind == "loses" else end
+        y, stop = (
+            self.y - EDGE + 2,
+            end + (2 * EDGE if end < start else -2 * EDGE) * (kind == "loses"),
+        )
         line = f'<line class="{kind}" x1="{start}" y1="{y}" x2="{stop}" y2="{y}"'
         cross = f'/><path d="M{stop - 5} {y - 5} l10 10 m0 -10 l-10 10"/>'
         self.elements.append(line + (cross if kind == "loses" else ' marker-end="url(#a)"/>'))

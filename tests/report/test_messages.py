@@ -65,6 +65,8 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
         ("F15", 3, "segments: none"),
         ("F50", 6, "refused: sealed at 0"),
         ("F42", 5, "asks no broker; its counters: r0 at 0"),
+        ("F83", 4, "takes 1 for the end that a majority holds"),
+        ("F71", 6, "register_segment r0.s1 from 2"),
         ("F29", 2, "now lists position of group g in t"),
     ],
 )

@@ -10,8 +10,8 @@ import pytest
 from playwright.sync_api import sync_playwright
 
 from bench import picture
-from malachi_model.checker.model.findings.holes import FOREMOST
-from malachi_model.checker.model.findings.today import HOLES, status_of
+from malachi_model.checker.model.findings.bugs import HOLES
+from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.report.diagrams import (
     GraphDrawing,
     NoRendererError,
@@ -75,10 +75,10 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
     assert committed("D02.svg") == story.svg
 
 
-def test_the_picture_of_the_readme_is_that_of_the_worst_bug_and_not_stale() -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [status_of(each).finding for each in HOLES[:2]])
+def test_the_pictures_of_the_two_worst_bugs_are_not_stale(name: str) -> None:
     """Run `malachi-model draw`, and commit what it writes of this finding."""
-    name = status_of(HOLES[0]).finding
-
     assert committed(f"{name}.svg") == story_named(name).svg
 
 
@@ -107,7 +107,7 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
     kinds = ("says", "answers", "loses")
     sent = [Message(kind, *ends, wide) for kind in kinds for ends in permutations(lanes, 2)]
     step = ShownStep(wide, (*sent, *(Message("does", it, it, wide) for it in lanes)), HOLES[:1])
-    drawn = [story_named(status_of(each).finding).svg for each in HOLES[:FOREMOST]]
+    drawn = [story_named(status_of(each).finding).svg for each in HOLES[:5]]
     drawn.append(sequence_svg(SequenceDiagram(lanes, (step,)), "Long", [wide]))
 
     with sync_playwright() as driver:
