@@ -116,7 +116,7 @@ def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
 
 def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes with the named invariants removed from their checks."""
-    from malachi_model.checker.model.defects.seeding import build_without_laws, names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.defects.seeding import build_skipping, names_of  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
     known = set(all_invariants())
@@ -126,7 +126,7 @@ def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[
         if law not in known:
             raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
     return tuple(
-        replace(scope, build=partial(build_without_laws, scope.build, laws), without=laws)
+        replace(scope, build=partial(build_skipping, scope.build, laws), without=laws)
         for scope in scopes
     )
 

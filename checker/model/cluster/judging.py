@@ -1,7 +1,7 @@
 """Builds a searchable `Model` from the cluster's state space and the invariants of harm."""
 
 from collections import Counter
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from operator import is_
@@ -159,7 +159,7 @@ def cluster_model(
         if law not in OF_REPAIRS or law in monitored
     )
     initial = dict(zip(parts, space.values_of(space.first), strict=True))
-    own = _OwnSearch(space, made, judge)
+    own = _OwnSearch(space, made, judge, tolerance)
     return Model(name, initial, made, step_laws=invariants, bounds=bounds, own_search=own)
 
 
@@ -170,8 +170,20 @@ class _OwnSearch:
     space: Space
     steps: tuple[Step, ...]
     judge: _Judge
+    tolerance: Tolerance
 
     def __call__(self, model: Model, limits: Any) -> Any:  # noqa: ANN401 - see `Model.own_search`
         if model.steps is not self.steps:
             return None
         return search_of(model, limits, self.space, self.judge.weighed)
+
+
+def go_on_after(model: Model, skipped: Collection[str]) -> None:
+    """Let the runs of a new cluster model go on after they break one of these invariants.
+
+    A violation that a known hole explains still ends its run. Other models stay as they are.
+    """
+    if isinstance(own := model.own_search, _OwnSearch):
+        own.space.stepper.is_skipped = lambda name, holes: (
+            name in skipped and own.tolerance.hole_of(name, holes) is None
+        )

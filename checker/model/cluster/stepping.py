@@ -7,7 +7,7 @@ values that it actually read, so most steps of a search are looked up and not ru
 Instances of the classes here are interned, and are compared by identity.
 """
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, NamedTuple
 from weakref import WeakSet
@@ -249,6 +249,8 @@ class Stepper:
     def __init__(self, setup: Setup, rules: Rules) -> None:
         self.setup, self.rules = setup, rules
         self.values = Values()
+        self.is_skipped: Callable[[str, frozenset[str]], bool] | None = None
+        """Given an invariant and the open holes, whether a run goes on after its violation."""
         self.runs = 0
         """The number of acts and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
@@ -320,6 +322,8 @@ class Stepper:
         history after the step.
         """
         holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
+        if broken and self.is_skipped:
+            broken = frozenset(each for each in broken if not self.is_skipped(each, holes))
         return self._intern(Verdict, broken, met, holes)  # type: ignore[no-any-return]
 
     def _intern(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind

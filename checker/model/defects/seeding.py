@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 from malachi_model.checker.model.calls.rules import Changes, Function, in_raft_mode, with_changes
+from malachi_model.checker.model.cluster.judging import go_on_after
 from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import rules_of, settings_named, tolerated_findings
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
@@ -62,6 +63,13 @@ def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Mod
     model = build()
     judged = judged_by(model, names_of(model) - {*laws})
     return replace(judged, goals=model.goals, limits=model.limits)
+
+
+def build_skipping(build: Callable[[], Model], laws: Collection[str]) -> Model:
+    """Build a model without the named invariants, in which their violations end no run."""
+    model = build_without_laws(build, laws)
+    go_on_after(model, laws)
+    return model
 
 
 def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:

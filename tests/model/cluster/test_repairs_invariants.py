@@ -11,7 +11,12 @@ from malachi_model.checker.model.calls.todays_rules import ADOPTED
 from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.monitors import MONITORS
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.defects.seeding import build_without_laws, judged_by, names_of
+from malachi_model.checker.model.defects.seeding import (
+    build_skipping,
+    build_without_laws,
+    judged_by,
+    names_of,
+)
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.scopes.naming import settings_named
@@ -386,3 +391,20 @@ def test_a_simulated_run_reports_a_slip_as_harm_of_no_hole(monkeypatch):
     assert [(each.invariant, each.clause, each.holes) for each in cluster.run.harm] == [
         (slip.invariant.__name__, "REP-18", ())
     ]
+
+
+def test_an_open_search_goes_on_to_the_harm_behind_a_skipped_invariant():
+    slip = SLIPS["a deleted copy answers eof"]
+    rules = replace(add_repairs(RAFT), remove=lambda _: None)
+    script = Script(
+        first=("f1 produces a0", "f2 refreshes", "f1 rolls"),
+        acts=2,
+        anytime=("expire", "produce"),
+    )
+
+    def build():
+        return scripted_model("", script, 0, rules)
+
+    assert search(build()).trace.law.name == slip.invariant.__name__
+    harm = search(build_skipping(build, [slip.invariant.__name__])).trace.law.name
+    assert harm == "a_producer_is_told_where_its_records_are"
