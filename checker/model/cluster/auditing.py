@@ -1,5 +1,6 @@
 """The audit that ends a run: faults end, stopped brokers stay down, and all must be served."""
 
+from collections import Counter
 from collections.abc import Iterable
 from itertools import chain, combinations
 
@@ -126,11 +127,29 @@ def audit_lines(now: Situation) -> Lines:
         for at, topic in enumerate(topics, 1):
             if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
                 yield f"{name} produces {records}{about(topic, 'to')} and waits"
+            elif now.is_wide:  # the topic is sealed
+                yield f"{name} produces {letter * at}0{about(topic, 'to')} and waits in vain"
     yield from service.after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
     yield from (f"{first} sweeps{about(each, 'in')}" for each in topics)
     yield from ("things settle", f"{first} finds what is more than 0 records")
+    yield from _retention_queries(now) if now.is_wide else ()
+
+
+def _retention_queries(now: Situation) -> Lines:
+    """Yield the lines that try limits just around the final sizes of the two largest ranges.
+
+    They remove nothing, and show a size that is listed or added up wrongly.
+    """
+    totals = Counter({each: len(now.setup.frontends) for each, _ in now.active})  # of the audit
+    for each, one in (*now.sealed, *now.heads):
+        held = (len(log.records) for log in now.copies(each).values())
+        totals[each.range_id] += one.length or max(held, default=0)
+    # A drawn record is a little larger than the record that a limit counts.
+    limits = {total + more for total in sorted(totals.values())[-2:] for more in (0, 1)}
+    first = now.setup.frontends[0]
+    yield from (f"{first} finds what is more than {each} records" for each in sorted(limits))
 
 
 def _end_lasting_faults(now: Situation) -> Lines:

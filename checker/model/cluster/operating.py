@@ -1,6 +1,7 @@
 """The script acts on topics, policies, group positions and brokers, and their lookups."""
 
 from collections.abc import Hashable, Iterator, Mapping
+from itertools import combinations
 
 from malachi_model.checker.model.cluster.cluster import (
     Cluster,
@@ -145,8 +146,13 @@ def create_again(cluster: Cluster, topic: TopicName) -> None:
 
 
 def _commit_lines(now: Situation) -> Lines:
-    """Yield the lines that commit a position higher than all before, in one range or in all."""
-    at = {each: f"{range_name(each)} at 0.{now.used.commits + 1}" for each, _ in now.active}
+    """Yield the lines that commit a position higher than all before, in one range or in all.
+
+    In a random run, every other commit goes on to the next source, at a lower offset.
+    """
+    number = now.used.commits + 1
+    source, offset = (number // 2, number % 2 + 1) if now.is_wide else (0, number)
+    at = {each: f"{range_name(each)} at {source}.{offset}" for each, _ in now.active}
     whole = (", ".join(at[each] for each in at if each.topic == it) for it in now.open_topics)
     for said in dict.fromkeys((*at.values(), *now.either((), whole))):
         yield from (f"F commits {said} for {group}" for group in now.either(GROUPS[:1], GROUPS))
@@ -206,7 +212,7 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
 
 
 def _move_lines(now: Situation) -> Lines:
-    """Yield the lines that give a head another follower, or a sealed segment another primary.
+    """Yield the lines that give a head other replicas, or a sealed segment another primary.
 
     This command copies nothing, so no operator takes a replica from a sealed segment with it. The
     callers of today's Malachi never move a head.
@@ -216,6 +222,7 @@ def _move_lines(now: Situation) -> Lines:
         if spare and one.replica_set[1:]:
             replicas = " ".join((*one.replica_set[:-1], spare[0]))
             yield f"F tries to move {segment_name(each)} to {replicas}"
+        yield from now.either((), [f"F tries to move {segment_name(each)} to nobody"])
     for each, one in now.either((), now.sealed):
         if others := " ".join(one.replica_set[:-1]):
             yield f"F tries to move {segment_name(each)} to {one.replica_set[-1]} {others}"
@@ -248,7 +255,8 @@ def send_unknown(cluster: Cluster) -> None:
 
 def _broker_lines(now: Situation) -> Lines:
     brokers = now.setup.options.brokers
-    for names in now.either([brokers[1:]], [brokers[1:], brokers[:-1], brokers, now.live]):
+    all_but_one = combinations(brokers, len(brokers) - 1)
+    for names in now.either([brokers[1:]], [*all_but_one, brokers, tuple(now.live)]):
         yield from [f"F hears that the brokers are {' '.join(names)}"] if names else ()
     yield from now.either((), ["F hears that the brokers are nobody in vain"])
 

@@ -111,6 +111,19 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
     old = coordinating.age_rolls(vnodes.merged(cluster.control), {name: limit}, now)
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
     cluster.report(facts.Swept(name, Millis(now - limit)))
+    owed = cluster.front.rolling
+    if left := {it for it, _ in old if it.range_id in owed and owed[it.range_id].segment_id < it}:
+        cluster.set_callers(unswept=cluster.callers.unswept | left)
+
+
+@message
+def sweep_again(cluster: Cluster) -> None:
+    """[ROL-13] Request the rolls that earlier sweeps have left to the next, and send the fences."""
+    listed, left = vnodes.merged(cluster.control).segments, sorted(cluster.callers.unswept)
+    cluster.set_callers(unswept=frozenset())
+    old = [(each, listed[each]) for each in left if each in listed]
+    cluster.front = cluster.rules.request_rolls(cluster.front, old)
+    send_fences(cluster)
 
 
 @act("F rolls", "roll", lambda now: ["F rolls"] if now.heads else (), is_searched=True)
@@ -248,7 +261,7 @@ def settle(cluster: Cluster) -> None:
     After that, no request may fail because of an earlier fault.
     """
     pass_time(cluster)
-    for task in (send_fences, refresh):
+    for task in (send_fences, refresh, *((sweep_again, refresh) * bool(cluster.callers.unswept))):
         for name in cluster.setup.frontends:
             cluster.switch_to(name)
             cluster.then(task)

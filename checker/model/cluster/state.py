@@ -187,6 +187,8 @@ class Callers:
     """[REP-21] The recoveries whose answers are discarded, as they may be older than a doubt."""
     versions: Versions = Map()
     """[REP-22] The versions of the topics' names, which the control plane keeps."""
+    unswept: frozenset[SegmentId] = frozenset()
+    """[ROL-13] The old heads that a sweep left to the next one, as an earlier roll was owed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,6 +84,7 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
         "expire",
         "reshape",
         *OF_REPLICAS * 2 * (script.replicas > 1),
+        *["membership"] * 6 * bool(script.racks),
     ]
     own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
     own += ["stop"] * ("heal" in own)  # there is little to heal without it
@@ -125,6 +126,8 @@ class Drawer:
         while self._due and not player.broken:
             self._time = min(time for _, time, _ in self._due)
             self._deliver()
+        if player.script.replicas > 1 and dice.happens(0.4):  # the audit has to do without it
+            self._begin(dice.pick([*ACTS["stop"].offers(player.situation())] or [""]))
         player.finish()
 
     def _draw_line(self) -> str:

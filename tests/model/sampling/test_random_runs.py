@@ -1,4 +1,4 @@
-"""Random runs: what they reach, that they agree with the search, and what they have found."""
+"""Random runs: that they agree with the search, and what they have found."""
 
 import os
 import random
@@ -10,11 +10,10 @@ import pytest
 
 from bench.random_runs import runs_without
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
 from malachi_model.checker.model.cluster.ordered import RunStep, step_of
-from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
-from malachi_model.checker.model.sampling.campaign import Protocol, Sample
+from malachi_model.checker.model.sampling.campaign import Protocol
 from malachi_model.checker.model.sampling.rule_invariants import REPLACED, in_force
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import (
@@ -26,36 +25,11 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 
 ALL = frozenset(REPAIRS)
-NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
-"""The audit's own act, the messages of today's callers, and a step that a script has wrong."""
-WITHIN_A_STEP = {
-    *("has_healed", "has_settled", "release"),
-    *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),
-}
-"""These run within another step, such as the last of a write-back, and are not counted."""
 
 
 def searched(steps, repairs=ALL, **settings):
     script = Script(messages="apart", steps=tuple(steps), **settings)
     return search(scope_named(name_of_run(script, repairs)).build())
-
-
-@pytest.mark.slow
-def test_they_reach_every_act_message_and_fault_and_the_repaired_protocol_holds():
-    tally = Sample(ALL, range(600)).play()
-
-    assert (tally.runs, tally.failing, tally.holes) == (600, None, {})
-    assert {name for name, each in ACTS.items() if each.kind} <= tally.reached
-    assert TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP <= tally.reached
-    assert {*UNRELIABLE} <= tally.reached
-
-
-@pytest.mark.slow
-def test_in_the_documented_protocol_each_breach_belongs_to_a_hole():
-    tally = Sample(frozenset(), range(300)).play()
-
-    assert (tally.runs, tally.failing) == (300, None)
-    assert len(tally.holes) >= 8
 
 
 @pytest.mark.slow_except(every=10)
@@ -192,6 +166,14 @@ FOUND = {
             " 4: f1 rolls at once; 2: goes on"
         ),
         {"brokers": 3, "replicas": 3, "racks": "a b c"},
+    ),
+    "a frontend that still owes an older roll leaves the next to a later sweep": (
+        (
+            "1: f2 produces a0 at once; 2: f1 sweeps; 3: f2 rolls at once;"
+            " 4: f2 produces b0 at once; 5: f1 sweeps; 6: things settle at once;"
+            " 7: f1 finds what is more than 0 records at once"
+        ),
+        {},
     ),
 }
 """Runs in which the model or an invariant was wrong."""

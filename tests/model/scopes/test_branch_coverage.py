@@ -1,7 +1,8 @@
-"""Each branch of the reference is reached by a default scope, or listed with its reason."""
+"""Each branch of the reference is reached by `check` and by random runs alone, or is listed."""
 
 import json
 import tomllib
+from contextlib import contextmanager
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -9,7 +10,10 @@ import pytest
 from coverage import Coverage
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
+from malachi_model.checker.model.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES
+from malachi_model.checker.model.sampling import drawing
 from malachi_model.checker.model.sampling.campaign import Sample
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -18,13 +22,20 @@ from malachi_model.checker.search.explore import search
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
-LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))["unreached"]
+LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))
 
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
 """Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
 RUNS = 300
 """The first random runs of `check` add the faults and the third acts."""
+NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
+"""The audit's own act, the messages of today's callers, and a step that a script has wrong."""
+WITHIN_A_STEP = {
+    *("has_healed", "has_settled", "release", "sweep_again"),
+    *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),
+}
+"""These run within another step, such as the last of a write-back, and are not counted."""
 
 
 def unreached(report):
@@ -40,20 +51,51 @@ def unreached(report):
                     yield f"{place}: {lines[start]} -> {lines[end] if end > 0 else 'no case'}"
 
 
-def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
+@contextmanager
+def all_branches_reached(report, listed):
+    """Fail unless the block reaches exactly the branches of the reference that are not listed."""
     measure = Coverage(
         data_file=None, branch=True, source=[str(ROOT / "reference")], config_file=False
     )
     measure.set_option("run:disable_warnings", ["already-imported"])
     with measure.collect():
+        yield
+    measure.json_report(outfile=str(report))
+
+    found = list(unreached(json.loads(report.read_text("utf-8"))))
+    patterns = [each for entry in listed if entry["reason"] for each in entry["branches"]]
+    assert [one for one in found if not any(fnmatchcase(one, each) for each in patterns)] == []
+    assert [each for each in patterns if not any(fnmatchcase(one, each) for one in found)] == []
+
+
+def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
+    with all_branches_reached(tmp_path / "report.json", LISTED["unreached"]):
         for name in SCOPES:
             assert scope_named(name).is_searched_at(Level.DEEP)
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
             assert search(scope_named(fewer).build()).verdict == "holds"
         assert Sample(frozenset(REPAIRS), range(RUNS)).play().failing is None
-    measure.json_report(outfile=str(tmp_path / "report.json"))
 
-    found = list(unreached(json.loads((tmp_path / "report.json").read_text("utf-8"))))
-    patterns = [each for entry in LISTED if entry["reason"] for each in entry["branches"]]
-    assert [one for one in found if not any(fnmatchcase(one, each) for each in patterns)] == []
-    assert [each for each in patterns if not any(fnmatchcase(one, each) for one in found)] == []
+
+def test_random_runs_alone_reach_each_act_message_fault_and_branch(tmp_path, monkeypatch):
+    usual_mix = drawing.draw_mix
+    rare = {
+        "acts": [ACTS[it] for it in ("produce", "restart", "reshape", "refresh_view", "consume")],
+        "troubled": {"restart"},
+        "faults": {"recoveries"},
+        "fault_rate": 0.5,
+    }
+
+    with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):
+        repaired = Sample(frozenset(REPAIRS), range(600)).play()
+        documented = Sample(frozenset(), range(300)).play()
+        # An unrecovered ancestor takes a mix that few seeds draw, so that mix is given here.
+        monkeypatch.setattr(drawing, "draw_mix", lambda *it: usual_mix(*it)._replace(**rare))
+        assert Sample(frozenset(), range(150)).play().failing is None
+
+    assert (repaired.runs, repaired.failing, repaired.holes) == (600, None, {})
+    assert {name for name, each in ACTS.items() if each.kind} <= repaired.reached
+    assert TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP <= repaired.reached
+    assert {*UNRELIABLE} <= repaired.reached
+    assert (documented.runs, documented.failing) == (300, None)
+    assert len(documented.holes) >= 8
