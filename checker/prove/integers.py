@@ -13,6 +13,8 @@ from functools import lru_cache
 from math import gcd
 from typing import Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
+from malachi_model.checker.support.formulas import Formula
+
 Parts = tuple[tuple[str, int], ...]
 """The terms of a linear sum, as pairs of an unknown's name and its coefficient.
 
@@ -20,6 +22,8 @@ Each name occurs only once.
 """
 Kind = Literal["<=", "=="]
 Named = TypeVar("Named", bound=int)
+TERM = "@"
+"""A prefix for the name of a symbolic integer: the rest of the name is an SMT-LIB term."""
 
 
 class NotSymbolicError(Exception):
@@ -175,6 +179,10 @@ class Number:
     def __bool__(self) -> bool:
         return not _compare_with_zero(cast("int", self), "==")
 
+    def compared_with_zero(self, kind: Kind) -> Formula:
+        """Return the SMT-LIB formula `self <= 0` or `self == 0`, without taking a branch."""
+        return formula_of(_normal_atom(self.parts, -self.rest, kind))
+
     def __hash__(self) -> int:
         if DECIDERS and type(DECIDERS[-1]) is SyntacticEquality:
             return hash((self.parts, self.rest))
@@ -307,6 +315,31 @@ def _format_sum(parts: Parts, rest: int) -> str:
     if words[0] == "+":
         return " ".join(words[1:])
     return f"-{words[1]}{' ' if words[2:] else ''}{' '.join(words[2:])}"
+
+
+@lru_cache(maxsize=1 << 16)
+def formula_of(atom: Atom | bool) -> Formula:
+    """Convert a linear constraint, or a bool, to an SMT-LIB formula."""
+    if isinstance(atom, bool):
+        return atom
+    text = f"({atom.kind.replace('==', '=')} {smt_sum(atom.parts)} {smt_literal(atom.bound)})"
+    return text if atom.holds else f"(not {text})"
+
+
+def smt_literal(value: int) -> str:
+    """Return a plain integer as an SMT-LIB term."""
+    return str(int(value)) if value >= 0 else f"(- {-value})"
+
+
+@lru_cache(maxsize=1 << 16)
+def smt_sum(parts: Parts) -> str:
+    """Return a sum of unknowns, given as (name, coefficient) pairs, as an SMT-LIB term."""
+    terms = [
+        text if times == 1 else f"(* {smt_literal(times)} {text})"
+        for name, times in parts
+        for text in [name[1:] if name.startswith(TERM) else f"|{name}|"]
+    ]
+    return terms[0] if len(terms) == 1 else f"(+ {' '.join(terms)})"
 
 
 @dataclass(slots=True)

@@ -12,7 +12,6 @@ from typing import Any, cast
 
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.formulas import any_of, equal, implies, negation
 from malachi_model.checker.prove.durability.invariant import NO_COPY, Lifetime
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.durability.scenes import (
 )
 from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
 from malachi_model.checker.prove.paths import ExcludedError
+from malachi_model.checker.support.formulas import any_of, equal, implies, negation
 from malachi_model.reference import calling, coordinating
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer

@@ -16,7 +16,6 @@ from typing import Any, cast
 from malachi_model.checker.model.calls.unread_fields import UNREAD
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import cluster_steps, invariant, lemma
-from malachi_model.checker.prove.durability.formulas import equal
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
     Scene,
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.durability.scenes import (
 from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.stand_ins import LazyMap, lazy_map, lazy_roll, symbolic_len
+from malachi_model.checker.support.formulas import equal
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata

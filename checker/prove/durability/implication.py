@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Iterable
 
 import z3
 
-from malachi_model.checker.prove.durability.formulas import Formula, all_of, negation, smtlib
 from malachi_model.checker.prove.durability.scenes import FUNCTIONS
 from malachi_model.checker.prove.solving import NO_LIMIT, Hearer, UndecidedError
+from malachi_model.checker.support.formulas import Formula, all_of, negation, smtlib
 
 _CACHE_IGNORES = ("ClaimSolver",)  # the key has this text and the version of Z3
 

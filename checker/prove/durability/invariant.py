@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import NamedTuple
 
-from malachi_model.checker.prove.durability.formulas import (
+from malachi_model.checker.prove.durability.formulas import integer_if
+from malachi_model.checker.support.formulas import (
     Formula,
     all_equal,
     all_of,
@@ -20,7 +21,6 @@ from malachi_model.checker.prove.durability.formulas import (
     equal,
     iff,
     implies,
-    integer_if,
     negation,
 )
 

@@ -16,23 +16,17 @@ from malachi_model import reference
 from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.checker.prove.durability import cluster_steps, frontend_steps, lemma
-from malachi_model.checker.prove.durability.formulas import (
-    Formula,
-    all_of,
-    any_of,
-    formula_of,
-    smt_term,
-    smtlib,
-)
+from malachi_model.checker.prove.durability.formulas import smt_term
 from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.invariant import Part, segment_facts
 from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, lifetime_of
 from malachi_model.checker.prove.durability.symbols import symbolic_records, symbolic_segment_ids
-from malachi_model.checker.prove.integers import NotSymbolicError
+from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
 from malachi_model.checker.prove.paths import CodePath, Explorer
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.checker.search.verdict_cache import track_call
+from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
 from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command

@@ -14,19 +14,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.formulas import (
-    Formula,
-    all_of,
-    ascending,
-    equal,
-    formula_if,
-    iff,
-    implies,
-    integer_if,
-    negation,
-    smt_integer,
-    smt_term,
-)
+from malachi_model.checker.prove.durability.formulas import integer_if, smt_integer, smt_term
 from malachi_model.checker.prove.durability.invariant import (
     NO_COPY,
     REPLICAS,
@@ -50,6 +38,16 @@ from malachi_model.checker.prove.durability.symbols import (
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.stand_ins import LazyMap, symbolic_len
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_of,
+    ascending,
+    equal,
+    formula_if,
+    iff,
+    implies,
+    negation,
+)
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Latch, Log
