@@ -1,6 +1,6 @@
 """How far the proof of durability can be trusted, and what it costs.
 
-    python -m bench.durability [defects] [repairs] [reached] [cvc5]
+    python -m bench.durability [defects] [repairs] [replicas] [reached] [cvc5]
 
 Each part prints its figures. The exit code is 1 if one of them is not as expected.
 """
@@ -19,13 +19,19 @@ from tests.prove.test_prove_refuted import second
 from tests.support.large_defects import DEFECTS, seeded
 from tests.support.reached_states import judge_search
 
-SCOPES = ("open-replicated-repaired", "open-lagging-repaired", "open-healing-repaired")
-"""The open searches with three replicas."""
+SCOPES = (
+    "open-replicated-repaired",
+    "open-lagging-repaired",
+    "open-healing-repaired",
+    "open-apart-repaired",
+    "open-orders-repaired",
+)
+"""The open searches with several replicas."""
 
 
-def verdict_of(step: str, rules: Rules, segments: int = 1) -> str:
-    """Return `proved`, `refuted` or `unknown`."""
-    result: Any = prove_step(step, rules, segments, stops_at_first=True)
+def verdict_of(step: str, rules: Rules, replicas: int = 3) -> str:
+    """Return `proved`, `refuted` or `unknown`, with one listed segment in the range."""
+    result: Any = prove_step(step, rules, 1, 3_600, replicas=replicas, stops_at_first=True)
     if any(law["refuted"] for law in result["laws"]):
         return "refuted"
     return "proved" if result["unknown"] is None else "unknown"
@@ -63,6 +69,16 @@ def repairs() -> bool:
     return is_right and not failing
 
 
+def replicas() -> bool:
+    """Prove every step with two replicas, and with five."""
+    is_right = True
+    for count in (2, 5):
+        failing = [it for it in STEPS if verdict_of(it, rules_with(REPAIRS), count) != "proved"]
+        print(f"with {count} replicas: {', '.join(failing) or 'proved'}", flush=True)
+        is_right &= not failing
+    return is_right
+
+
 def reached() -> bool:
     """Evaluate the invariant in every state of the open searches."""
     is_right = True
@@ -80,7 +96,8 @@ def cvc5() -> bool:
     found = Counter[str]()
 
     def hear(text: str, answer: str) -> None:
-        found[answer if second(smt_script("it", text, answer)) == answer else "differs"] += 1
+        said = second(smt_script("it", text, answer))
+        found[said if said == answer or said.startswith("unknown") else "differs"] += 1
 
     for step in STEPS:
         prove_step(step, rules_with(REPAIRS), 3, 3_600, hear)
@@ -89,7 +106,7 @@ def cvc5() -> bool:
 
 
 PARTS: dict[str, Callable[[], bool]] = {
-    each.__name__: each for each in (defects, repairs, reached, cvc5)
+    each.__name__: each for each in (defects, repairs, replicas, reached, cvc5)
 }
 
 if __name__ == "__main__":

@@ -200,7 +200,14 @@ class Number:
     def _refuse_bitwise(self, other: object) -> int:
         return self._raise_not_symbolic(f"its bits, beside {other}")
 
-    __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = _refuse_bitwise
+    def __xor__(self, other: object) -> int:
+        """Flip one bit. Each power of two that `other` can be takes an execution path."""
+        bit = next((1 << place for place in range(64) if other == 1 << place), None)
+        if bit is None:
+            return self._refuse_bitwise(other)
+        return self - bit if self - self // (2 * bit) * (2 * bit) >= bit else self + bit
+
+    __and__ = __rand__ = __or__ = __ror__ = __rxor__ = _refuse_bitwise
     __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bitwise
 
     def _refuse_nonlinear(self, other: object) -> int:

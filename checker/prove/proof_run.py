@@ -26,7 +26,7 @@ from malachi_model.checker.model.calls.rules import REFERENCE, Rules
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.mechanisms.variables import Copies
-from malachi_model.checker.prove.durability.proof import prove_step, rules_with
+from malachi_model.checker.prove.durability.proof import REPLICAS, prove_step, rules_with
 from malachi_model.checker.prove.obligations import obligations
 from malachi_model.checker.prove.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.proving import (
@@ -70,6 +70,8 @@ class ProofSetup:
     """The folder to which solver queries are written; None to write none."""
     repairs: tuple[str, ...] | None = None
     """For the durability proof (mode `raft`), the repairs that are on; None for other proofs."""
+    replicas: int = REPLICAS
+    """For the durability proof, how many replicas each segment has."""
 
     def rules(self, defect: str | None) -> Rules:
         """Return the rules to prove, with a seeded defect or none."""
@@ -99,7 +101,7 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Pl
     """Try to prove one obligation, and return its result as a dict."""
     hear = None if asked.scripts is None else QueryWriter(Path(asked.scripts), name).write_query
     if asked.repairs is not None:
-        return prove_step(name, rules, asked.segments, asked.timeout, hear)
+        return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
     stage = obligations(rules, asked.segments, asked.without)[name]
     return result_json(stage, prove_obligation(name, stage, asked.is_about, asked.timeout, hear))
 
@@ -332,7 +334,7 @@ class Proofs:
         self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
-            about = asked.segments, asked.laws, asked.without, asked.repairs
+            about = asked.segments, asked.laws, asked.without, asked.repairs, asked.replicas
             self._verdicts = VerdictCache((run_obligation, rules, *about))
         except UnknownValueError as error:
             self._reason = str(error)

@@ -226,7 +226,8 @@ def smt_script(obligation: str, text: str, answer: str) -> str:
     """Return a query as a standalone SMT-LIB script with its logic and its recorded answer."""
     lines = text.replace("(set-info :status unknown)", "").splitlines()
     kept = [line for line in lines if line.strip() and not line.startswith(";")]
-    has_functions = re.search(r"^\(declare-fun \w+ \(Int", text, re.MULTILINE)
+    has_functions = re.search(r"^\(declare-fun \S+ \(Int", text, re.MULTILINE)
     logic = LOGIC_WITH_FUNCTIONS if has_functions else LOGIC
+    logic = logic.replace("QF_", "") if "(forall " in text else logic
     first = [f"; a question in the proof of: {obligation}", logic, f"(set-info :status {answer})"]
     return "\n".join([*first, *kept, ""])

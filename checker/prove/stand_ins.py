@@ -190,8 +190,8 @@ class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
     def __sub__(self, _other: object) -> frozenset[RangeId]:
         return frozenset()
 
-    def __or__(self, _other: object) -> frozenset[RangeId]:
-        return frozenset({RANGE})
+    def __or__(self, other: Any) -> frozenset[RangeId]:  # noqa: ANN401 - a set of that range
+        return frozenset(other)
 
 
 def _segments_in_view(front: Frontend) -> Listing:
@@ -283,7 +283,7 @@ The new `len` counts an `AnyRun` (one value for many records) as that many recor
 UNMEASURED = frozenset(
     {
         "malachi_model.checker.prove.durability.formulas",
-        "malachi_model.checker.prove.durability.judging",
+        "malachi_model.checker.prove.durability.implication",
         "malachi_model.checker.prove.durability.scenes",
         "malachi_model.checker.prove.integers",
         "malachi_model.checker.prove.paths",

@@ -4,6 +4,7 @@ import json
 import random
 from dataclasses import replace
 from functools import cache
+from inspect import signature
 
 import pytest
 
@@ -12,10 +13,11 @@ from malachi_model.checker.commands.proofs import prove as command
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import REFERENCE
 from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.invariants import abstract_log
 from malachi_model.checker.prove.closure import SHAPE
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
-from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
+from malachi_model.checker.prove.durability.proof import PARTS, STEPS, prove_step, rules_with
 from malachi_model.checker.prove.durability.symbols import (
     RunList,
     first_offset,
@@ -30,6 +32,7 @@ from malachi_model.checker.prove.solving import smt_script
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
+from malachi_model.spec.replies import SegmentExists
 from malachi_model.spec.vocabulary import Record
 from tests.prove.test_prove_refuted import second
 from tests.support.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded
@@ -51,8 +54,8 @@ def result_of(step):
     return prove_step(step, REPAIRED, 1)
 
 
-def refuted_in(step, rules=REPAIRED):
-    laws = prove_step(step, rules, 1, stops_at_first=True)["laws"]
+def refuted_in(step, rules=REPAIRED, segments=1):
+    laws = prove_step(step, rules, segments, stops_at_first=True)["laws"]
     return {each["law"] for each in laws if each["verdict"] == "refuted"}
 
 
@@ -71,10 +74,10 @@ def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(
     run(["prove", "--repaired", "--segments", "1", "-v"])
     long = capsys.readouterr().out
 
-    assert len(short.splitlines()) <= 20
-    assert "at most 1 segment at one time" in short
+    assert len(short.splitlines()) <= 24
+    assert "proved for 1 segment of" in " ".join(short.split())
     golden("prove", short)
-    for name in ("append_with_quorum", "split_range", *(e.__name__ for e in invariant.PARTS)):
+    for name in ("append_with_quorum", "split_range", *(e.__name__ for e in PARTS)):
         assert name in long
         assert name not in short
 
@@ -88,8 +91,9 @@ def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(ca
     validator("prove").validate(report)
     ran, not_run = ({*report["durability"][each]} for each in ("ran", "not_run"))
     assert ran >= BY_FUNCTION.keys()
-    assert not_run >= {"reading.read", "controlplane.split_range", "commanding.raft_view"}
-    assert {each.partition(".")[0] for each in ran} == {e.partition(".")[0] for e in BY_FUNCTION}
+    assert not_run >= {"controlplane.delete_topic", "commanding.raft_view"}
+    modules = {each.partition(".")[0] for each in ran} - {"naming"}  # which only checks a name
+    assert modules == {each.partition(".")[0] for each in BY_FUNCTION}
 
 
 @pytest.mark.slow
@@ -98,6 +102,82 @@ def test_the_steps_that_compare_segments_are_proved_with_two(step):
     result = prove_step(step, REPAIRED, 2)
 
     assert {each["verdict"] for each in result["laws"]} == {"proved"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("replicas", "step"),
+    [
+        *((2, each) for each in ("a batch arrives", "a failover is decided", "a recovery decides")),
+        *(
+            (n, each)
+            for n in (2, 5)
+            for each in ("the lemma is concluded", "a batch is acknowledged")
+        ),
+    ],
+)
+def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, step):
+    """`python -m bench.durability replicas` proves all steps so."""
+    result = prove_step(step, REPAIRED, 1, replicas=replicas)
+
+    assert {each["verdict"] for each in result["laws"]} == {"proved"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("step", "segments", "function", "old", "new"),
+    [
+        (
+            "a failover is decided",
+            1,
+            "repairs.failover_with_enough",
+            "            plan.extend(",
+            (
+                "            if len(metadata.segments) > 1 and segment.start_offset >= LARGE:\n"
+                "                heard = {0: min(heard.values(), key=lambda it: it.end_offset)}\n"
+                "            plan.extend("
+            ),
+        ),
+        (
+            "the disks are swept",
+            2,
+            "repairs.orphans",
+            "each not in metadata.segments or",
+            "each not in sorted(metadata.segments)[-3:] or",
+        ),
+    ],
+)
+def test_a_defect_that_needs_several_segments_is_refuted(step, segments, function, old, new):
+    with seeded({"function": function, "old": old, "new": new}):
+        assert refuted_in(step, segments=segments)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "change", "step", "broken"),
+    [
+        ("may_serve", lambda *_: True, "a consumer reads", "what_a_consumer_was_given"),
+        ("may_discard", lambda _: True, "copies are discarded", "records_stay_in_the_log"),
+        ("_all_listed", lambda *_: True, "a segment opens", "segments_share_no_offset"),
+        ("_all_listed", lambda *_: False, "a segment expires", "the_newest_segment"),
+        ("iff", lambda *_: True, "two ranges merge", "an_active_range_descends"),
+    ],
+)
+def test_the_upper_layer_is_not_proved_of_a_weaker_step(monkeypatch, name, change, step, broken):
+    monkeypatch.setattr(abstract_log, name, change)
+
+    laws = prove_step(f"{step} in the abstract log", REPAIRED, 1, timeout=10)["laws"]
+
+    # With quantifiers, Z3 may give up before it finds the counterexample.
+    assert next(each["verdict"] for each in laws if each["law"].startswith(broken)) != "proved"
+
+
+def test_a_step_that_is_never_possible_is_not_proved(monkeypatch):
+    monkeypatch.setattr(abstract_log, "grows", lambda *_: False)
+    refusing = replace(REPAIRED, command=lambda view, _: (view, SegmentExists()))
+
+    for step in ("a segment grows in the abstract log", "a registration lands"):
+        assert "no state takes this step" in prove_step(step, refusing, 1)["unknown"]
 
 
 def test_there_are_thirty_defects_and_each_still_fits_its_function():
@@ -208,6 +288,7 @@ def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(go
         "--repaired --without keep-lach",
         "--mode raft --without keep-latch",
         "--repaired --defect D999",
+        "--replicas 2",
     ],
 )
 def test_what_cannot_be_asked_for_is_refused(arguments, capsys, golden):
@@ -218,26 +299,42 @@ def test_what_cannot_be_asked_for_is_refused(arguments, capsys, golden):
 @pytest.mark.slow
 def test_the_invariant_holds_in_the_states_of_the_open_search():
     """With two acts. `python -m bench.durability reached` searches the whole scopes."""
-    states, judged, broken = judge_search("open-healing-repaired", acts=2)
-    of_steps = {
-        "a_batch_is_acknowledged_where_it_was_written",
-        "only_expired_records_are_removed",
-        SHAPE,
+    found = [
+        judge_search(f"open-{each}-repaired", acts=2) for each in ("healing", "orders", "apart")
+    ]
+    judged = {name for _, own, _ in found for name in own}
+    of_states = {each.__name__ for each in invariant.PARTS if "it" in signature(each).parameters}
+    unseen = {  # what follows from the others, or is under way in none of these scopes
+        "committed_records_stay_on_a_majority",
+        "committed_records_lie_below_the_edge",
+        "a_sealed_segment_has_a_whole_copy",
+        "a_replica_confirms_only_what_it_took",
+        "a_recovery_hears_only_what_was_taken",
+        "a_recovered_end_is_committed_or_sealed",
+        "an_order_to_cut_names_the_edge",
     }
 
-    assert states > 500
-    assert not broken
-    assert judged.keys() >= {each.__name__ for each in invariant.PARTS} - of_steps
+    assert sum(states for states, _, _ in found) > 500
+    assert not any(broken for _, _, broken in found)
+    assert of_states - judged == unseen
 
 
 def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fences():
     name = "open-healing-repaired:without=keep-latch"
 
-    assert "a_sealed_segment_acknowledges_no_batch" in judge_search(name, acts=1)[2]
+    assert "a_sealed_segment_commits_nothing_above_its_edge" in judge_search(name, acts=1)[2]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["a deletion lands", "a fence arrives", "a fence is recorded"])
+@pytest.mark.parametrize(
+    "step",
+    [
+        "a deletion lands",
+        "a fence arrives",
+        "a fence is recorded",
+        "a segment grows in the abstract log",
+    ],
+)
 def test_another_solver_gives_the_same_answers(step):
     heard = []
 

@@ -184,7 +184,7 @@ def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good(golden) -
         ("count", range),
         ("int", int),
         ("float", float),
-        ("bits", lambda number: number ^ 1),
+        ("bits", lambda number: number ^ 3),
         ("bits", lambda number: 1 << number),
         ("divides", lambda number: number % 2),
         ("product", lambda number: number * number),

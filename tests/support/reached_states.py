@@ -1,13 +1,12 @@
 """Evaluates the invariant of the proof of durability in the states of an open search.
 
-The search does not keep a segment's history, so it is rebuilt along each run. A record counts as
-acknowledged once a majority holds it in an active segment, or an answer under way says so.
+The search does not keep a segment's history, so it is rebuilt along each run. Each sealed segment
+counts as covered by a request.
 """
 
 from collections import Counter, deque
 from dataclasses import replace
 from functools import cache
-from itertools import permutations
 
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.stepping import Stepper
@@ -22,7 +21,8 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.vocabulary import Dispatch, Roll
 
-NEVER = Lifetime(0, False, 0, (1, 2, 3), 0, 0, False, 0, False, False, (1, 2, 3), 0, None)
+NEVER = Lifetime(False, 0, (1, 2, 3), False, 0, 0, 0, False, False, False, (1, 2, 3), 0, Map())
+"""In a history, `copy_at` says for each broker how many records it has taken."""
 
 
 def is_in_scope(task):
@@ -38,44 +38,44 @@ def after_a_step(past, control, disks):
         if segment_id not in listed:
             past = past.set(segment_id, replace(it, is_listed=False, is_expired=True))
             continue
-        start, edge, replicas, moves = entry_of(listed[segment_id])
+        start, edge, replicas, moves, size, sealed_at = entry_of(listed[segment_id])
         if it is None:
-            it = replace(NEVER, seq=segment_id.seq, is_opened=True, first_replicas=replicas)
-            it = replace(it, start=start, written=start, acknowledged=start)
-        ends = {broker_number(b): log.end for b, log in disks.get(segment_id, {}).items()}
-        held = [ends.get(each, it.start) for each in it.first_replicas]
-        it = replace(it, written=max(it.written, held[0]), is_expired=start != it.start)
-        if not it.is_sealed:
-            it = replace(it, acknowledged=sorted(held)[1], is_sealed=edge is not None)
-            it = replace(it, edge=edge or 0)
+            it = replace(NEVER, is_opened=True, first_replicas=replicas, start=start)
+        logs = disks.get(segment_id, {}).items()
+        taken = {broker_number(b): len(log.records) for b, log in logs if not log.fenced}
+        it = replace(it, copy_at=it.copy_at.update(taken), is_expired=start != it.start)
+        if edge is not None and not it.is_sealed:
+            it = replace(it, is_sealed=True, is_covered=True, edge=edge)
+            it = replace(it, size=size, sealed_at=sealed_at)
         past = past.set(segment_id, replace(it, is_listed=True, replicas=replicas, moves=moves))
     return past
 
 
 def with_copies(past, disks, segment_id):
+    it = past.get(segment_id, NEVER)
     copies = {
-        broker_number(broker): BrokerCopy(True, log.start, log.end, log.fenced)
+        broker_number(broker): BrokerCopy(True, log.start, log.end, log.fenced, *ends, 0)
         for broker, log in disks.get(segment_id, {}).items()
+        for ends in [((log.latch or log).end, getattr(log, "move", 0))]
     }
-    return replace(past.get(segment_id, NEVER), copy_at=lambda each: copies.get(each, NO_COPY))
+    return replace(
+        it, copy_at=lambda b: copies.get(b, NO_COPY)._replace(taken=it.copy_at.get(b, 0))
+    )
 
 
 def of_cluster(past, control, disks):
     """Yield each part of the invariant that is about the log and the copies, with its value."""
     known = {each: with_copies(past, disks, each) for each in {*past, *disks}}
     for segment_id, it in known.items():
-        yield from invariant.segment_facts(it, broker_numbers(disks.get(segment_id, ())))
-        newest = known[max(each for each in known if each.range_id == segment_id.range_id)]
-        yield applied(invariant.the_newest_segment_stays_listed, it, newest)
+        yield from invariant.segment_facts(
+            it, (*it.replicas, *broker_numbers(disks.get(segment_id, ())))
+        )
         for log in disks.get(segment_id, {}).values():
             whole = max(disks[segment_id].values(), key=lambda each: len(each.records))
             serials = {each.value: whole.start + at for at, each in enumerate(whole.records)}
             for at, each in enumerate(log.records):
                 given = each.offset, serials.get(each.value, -1), log.start + at
                 yield applied(invariant.a_copy_holds_what_the_primary_wrote, *given)
-    for one, other in permutations(known, 2):
-        if one.range_id == other.range_id:
-            yield applied(invariant.segments_share_no_offset, known[one], known[other])
     for segment_id, segment in merged(control).segments.items():
         part = invariant.the_log_lists_a_segment_as_it_is
         yield applied(part, known[segment_id], entry_of(segment))
@@ -109,19 +109,48 @@ def of_callers(callers):
         yield from of_view(refresh.read.view)
 
 
-def is_acknowledged_within(it, last):
-    return last < it.acknowledged
+def of_order(name, given):
+    """Yield the conditions of a message between brokers, or of an order to one."""
+    match name, given:
+        case "batch_reaches_follower", (_, sent, before, _):
+            yield (
+                invariant.a_sent_copy_was_written,
+                sent.segment_id,
+                before.start,
+                before.end + sent.count,
+            )
+        case ("tail_arrives", (tail,)) | ("tail_is_written_back", ((tail, *_), _)):
+            yield invariant.a_sent_copy_was_written, tail.segment_id, tail.log.start, tail.log.end
+        case "copy_arrives", (work, _, _, copy):
+            yield invariant.a_healing_copy_is_whole, work.segment_id, copy.start, copy.end
+        case "name_the_replica", (work, seen) if work.holders:
+            part = invariant.a_spare_keeps_its_copy_until_its_move
+            yield part, work.segment_id, broker_number(work.spare), entry_of(seen).moves
+        case "clearing_arrives", (segment_id, broker, move):
+            yield (
+                invariant.an_order_to_clear_spares_listed_copies,
+                segment_id,
+                broker_number(broker),
+                move,
+            )
+        case "removal_arrives", (segment_id, _):
+            yield invariant.only_expired_records_are_removed, segment_id
 
 
 def of_message(task):
     answered = invariant.a_fence_answers_the_end_of_a_closed_copy
+    yield from of_order(task.name, task.given)
     for place, each in enumerate(task.given):
         rest = task.given[place + 1 :]
         if isinstance(each, Dispatch):
             given = each.base_offset, broker_numbers(each.replica_set)
             yield invariant.a_head_is_as_it_was_opened, each.segment_id, *given
             if rest and isinstance(rest[0], Appended):
-                yield is_acknowledged_within, each.segment_id, rest[0].last
+                yield (
+                    invariant.an_acknowledged_record_is_committed,
+                    each.segment_id,
+                    rest[0].last + 1,
+                )
         elif isinstance(each, Roll):
             yield from of_roll(each)
             yield from (

@@ -9,6 +9,7 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED, missing_repairs
 from malachi_model.checker.prove.durability.proof import functions_of_reference
+from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.premises import in_words
@@ -18,32 +19,36 @@ Refuted = Sequence[tuple[str, Mapping[str, Any]]]
 
 WIDTH = 100
 THEOREM = (
-    "an acknowledged record stays on a majority of its replicas, lies in a listed segment below its"
-    " edge until it expires, and shares its offset with no other record"
+    "an acknowledged record stays on a majority of its replicas, and whatever a consumer was given"
+    " stays in the log, until a request covers its removal; no other record has its offset"
 )
 COVERED = (
-    "every offset, size, time and id; any number of frontends, brokers, messages and segments",
-    "messages that are lost, late or repeated; restarts, refreshes, failover, healing, retention",
+    "every offset, size, time and id; any number of frontends, brokers and messages",
+    "lost, late and repeated messages; restarts, refreshes, failover, healing, retention, reads",
+    "any number of segments, ranges, splits and merges, for the steps of an abstract log",
 )
 ASSUMPTIONS = (
-    "each segment has three replicas, and only a failover or healing gives it others",
-    "disks keep records and fences, and brokers answer truthfully",
-    "a primary stores a batch, copies it and counts in one step",
-    "healing copies and sends its command in one step, and deletes the old copy as that lands",
-    "failover and healing decide each segment by itself",
-    "a refresh treats a long journal as it treats one command",
+    "disks keep records and fences, brokers answer truthfully, and nobody moves a replica by hand",
+    "a failover's plan is sent on a view that still lists its segment as active",
+    "a frontend installs its reads in the order in which they began, with its later commands",
+    "a frontend treats its ranges, the commands of its journal and the records of a page alike",
 )
 LEFT_OUT: Mapping[str, str] = {
-    "splits and merges": "one range, which stays active",
-    "reads": "the theorem is about what is stored, not about what a consumer is served",
-    "other topics, and changes of topics or vnodes": "one topic on one vnode",
+    "longer listings": "the reference runs on a few neighbouring segments and ranges",
+    "cursors and skips": "the theorem does not say that a consumer gets every record",
+    "deleting and sealing topics, and moving them between vnodes": "one topic on one vnode",
 }
-"""The parts of the protocol that only the model checker covers, not the proof, with reasons."""
+"""What the search and the random runs check, and the proof does not cover, with reasons."""
 
 
-def bound_sentence(segments: int) -> str:
-    """Return the sentence that states the proof's limit on the number of segments in a range."""
-    return f"the range lists at most {counted(segments, 'segment')} at one time"
+def assumptions(asked: ProofSetup) -> list[str]:
+    """Return what the proof assumes with these settings."""
+    shown = f"{counted(asked.segments, 'segment')} of a range and a neighbouring range"
+    return [
+        f"the reference takes only abstract steps on any listing; that is proved for {shown}",
+        f"each segment has {asked.replicas} replicas",
+        *ASSUMPTIONS,
+    ]
 
 
 def explaining_holes(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
@@ -64,8 +69,9 @@ def covered_functions(results: Iterable[Mapping[str, Any]]) -> dict[str, list[st
     return {"ran": sorted(ran), "not_run": sorted(functions_of_reference().keys() - ran)}
 
 
-def print_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
-    """Print whether the theorem is proved with these repairs, and what it covers and assumes."""
+def print_theorem(verdict: str, asked: ProofSetup, defect: str | None) -> None:
+    """Print whether the theorem is proved with these settings, and what it covers and assumes."""
+    repairs = asked.repairs or ()
     missing = [each for each in REPAIRS if each not in repairs]
     protocol = f"the protocol with {', '.join(repairs)}" if repairs else "the documented protocol"
     if len(missing) < len(repairs):
@@ -73,12 +79,11 @@ def print_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: s
     protocol += "" if defect is None else f" with the defect {defect}"
     word = "proved" if verdict == "proved" else "NOT PROVED"
     _print_wrapped(f"{word}: in {protocol}, in the mode raft, {THEOREM}.")
-    assumed = (bound_sentence(segments), *ASSUMPTIONS)
-    for heading, lines in (("it covers", COVERED), ("it assumes", assumed)):
+    for heading, lines in (("it covers", COVERED), ("it assumes", assumptions(asked))):
         say(f"{heading}:")
         for line in lines:
-            say(f"  {line}")
-    _print_wrapped(f"only the search covers: {'; '.join(LEFT_OUT)}")
+            _print_wrapped(f"  {line}", "    ")
+    _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
 
 
 def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:

@@ -17,8 +17,7 @@ from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.scopes.naming import MODES
 from malachi_model.checker.prove import proof_run, refuting
 from malachi_model.checker.prove.closure import SHAPE
-from malachi_model.checker.prove.durability.invariant import PARTS
-from malachi_model.checker.prove.durability.proof import STEPS
+from malachi_model.checker.prove.durability.proof import PARTS, REPLICAS, STEPS
 from malachi_model.checker.prove.exact_pages import LAW_NAMES
 from malachi_model.checker.prove.obligations import (
     CUT,
@@ -201,7 +200,7 @@ def print_raft_report(
 ) -> None:
     """Print the report of the proof in the mode `raft`."""
     repairs = asked.repairs or ()
-    durability.print_theorem(outcome.verdict, repairs, asked.segments, defect)
+    durability.print_theorem(outcome.verdict, asked, defect)
     durability.print_covered_functions(
         durability.covered_functions(outcome.results), is_verbose=is_verbose
     )
@@ -293,6 +292,7 @@ MOST_SEGMENTS = 8
 
 It guards against typos, because each further segment multiplies the proof's cases.
 """
+MOST_REPLICAS = 5
 
 
 @click.command()
@@ -301,7 +301,14 @@ It guards against typos, because each further segment multiplies the proof's cas
     "--segments",
     default=3,
     most=MOST_SEGMENTS,
-    said="The maximum number of segments in the range. Frontends and messages are unbounded.",
+    said="The most segments of a range that the reference runs on. Frontends and messages are"
+    " unbounded.",
+)
+@options.int_option(
+    "--replicas",
+    least=2,
+    most=MOST_REPLICAS,
+    said="With --repaired, the number of replicas of a segment; by default three.",
 )
 @options.repair_options
 @click.option(
@@ -358,6 +365,7 @@ It guards against typos, because each further segment multiplies the proof's cas
 def prove(
     names: tuple[str, ...],
     segments: int,
+    replicas: int | None,
     repairs: tuple[str, ...],
     mode: str | None,
     is_verbose: bool,
@@ -378,7 +386,7 @@ def prove(
     protocol, fails, and names the holes.
 
     Otherwise it proves each INVARIANT, or all of them, in the mode authoritative. A proof takes
-    about 40 seconds on two cores, and is cached until the code changes.
+    about a minute on two cores, and is cached until the code changes.
 
     If a step can break an invariant, you see a state in which it does. An invariant is reported as
     unknown if the solver cannot decide it, or if its proof assumes another that is not proved.
@@ -393,10 +401,13 @@ def prove(
             )
         kept = repairs_without(repairs, without)
         changed = None if defect is None else exact_defect_name(defect)
-        asked = ProofSetup(segments, timeout, scripts=prepare_smtlib_folder(scripts), repairs=kept)
+        folder, copies = prepare_smtlib_folder(scripts), replicas or REPLICAS
+        asked = ProofSetup(segments, timeout, scripts=folder, repairs=kept, replicas=copies)
         is_fresh = fresh or scripts is not None
         results = prove_all(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
         return report_durability(results, asked, changed, form, is_verbose=is_verbose)
+    if replicas is not None:
+        raise CommandError("--replicas is for the proof in the mode raft: add --repaired")
     if is_listed:
         list_invariants(names, form)
         return Exit.OK
@@ -438,7 +449,8 @@ def report_durability(
         "durability": {
             "theorem": durability.THEOREM,
             "repairs": list(repairs),
-            "assumptions": [durability.bound_sentence(asked.segments), *durability.ASSUMPTIONS],
+            "assumptions": durability.assumptions(asked),
+            "replicas": asked.replicas,
             "holes": durability.explaining_holes(outcome.refuted, repairs),
             **durability.covered_functions(results),
         },
@@ -568,7 +580,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
     results = {name: found for name in names if proofs and (found := proofs.kept(name))}
     left = [name for name in names if name not in results]
     if left:
-        complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
+        complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")
         prune_verdicts()
     reasons: list[object] = []
     with output.progress_line() as show:

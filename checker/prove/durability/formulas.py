@@ -1,6 +1,7 @@
 """Symbolic integers as SMT-LIB terms, and such terms as symbolic integers."""
 
-from typing import cast
+from functools import partial
+from typing import Any, cast
 
 from malachi_model.checker.prove.integers import (
     TERM,
@@ -10,7 +11,7 @@ from malachi_model.checker.prove.integers import (
     smt_sum,
     unknown,
 )
-from malachi_model.checker.support.formulas import Formula
+from malachi_model.checker.support.formulas import Formula, formula_if
 
 
 def smt_integer(text: str) -> int:
@@ -33,3 +34,25 @@ def integer_if(condition: Formula, then: int, otherwise: int) -> int:
     if isinstance(condition, bool):
         return then if condition else otherwise
     return smt_integer(f"(ite {condition} {smt_term(then)} {smt_term(otherwise)})")
+
+
+def flag_of(name: str, *given: int) -> str:
+    """Return an unknown predicate, applied to integers. Its name contains `is_` or `has_`."""
+    return f"({name}/{len(given)} {' '.join(map(smt_term, given))})"
+
+
+def integer_of(name: str, *given: int) -> int:
+    """Return an unknown function from integers to an integer, applied to these."""
+    return smt_integer(flag_of(name, *given))
+
+
+def either(condition: Formula, then: Any, otherwise: Any) -> Any:  # noqa: ANN401 - see below
+    """Return `then` if the condition holds, and else `otherwise`.
+
+    They are integers, formulas, predicates of one integer, or named tuples of those.
+    """
+    if isinstance(then, tuple):
+        return type(then)(*map(partial(either, condition), then, otherwise))
+    if callable(then):
+        return lambda number: either(condition, then(number), otherwise(number))
+    return (formula_if if isinstance(then, Formula) else integer_if)(condition, then, otherwise)

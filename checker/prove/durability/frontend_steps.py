@@ -4,7 +4,7 @@ These calls only send messages; none changes the control plane or a copy directl
 
 The invariant of a command is checked when the command is sent. It then gets no reply, or any reply
 that the control plane can give, with any view that the invariant allows.
-`cluster_steps.apply_and_claim` proves that this covers the real replies, and `reply_brings_a_view`
+`control_steps.apply_and_claim` proves that this covers the real replies, and `reply_brings_a_view`
 proves that it covers the real views.
 """
 
@@ -14,19 +14,29 @@ from functools import partial
 from typing import Any, cast
 
 from malachi_model.checker.model.calls.unread_fields import UNREAD
-from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
-from malachi_model.checker.prove.durability import cluster_steps, invariant, lemma
+from malachi_model.checker.model.invariants import abstract_log
+from malachi_model.checker.model.invariants.abstract_log import Horizon
+from malachi_model.checker.model.mechanisms.variables import TOPIC
+from malachi_model.checker.prove.durability import (
+    control_steps,
+    coordinator_steps,
+    invariant,
+    lemma,
+)
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
+    OTHER,
+    RANGE,
     Scene,
     Step,
     any_integer,
+    newest_in,
     view_with,
 )
-from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers
+from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.stand_ins import LazyMap, lazy_map, lazy_roll, symbolic_len
-from malachi_model.checker.support.formulas import equal
+from malachi_model.checker.support.formulas import ascending, equal
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata
@@ -56,6 +66,8 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Dispatch, Head, Roll, SegmentId, VnodeId
 
 TIMEOUT = Failed("timeout")
+Learned = tuple[SegmentId, int]
+"""A segment, and an offset up to which a frontend hears that it is committed or sealed."""
 
 
 class _LazyReplyView(LazyMap[VnodeId, Metadata]):
@@ -65,9 +77,7 @@ class _LazyReplyView(LazyMap[VnodeId, Metadata]):
     """
 
     def __init__(self, scene: Scene, name: str, held: View) -> None:
-        super().__init__(
-            f"{name}.view", DEFAULT_VNODE, lambda _: metadata_of(scene.view(name), TOPIC)
-        )
+        super().__init__(name, DEFAULT_VNODE, lambda _: metadata_of(scene.view(name), TOPIC))
         self.held: object = held.vnodes
 
     def __eq__(self, other: object) -> bool:
@@ -82,20 +92,20 @@ class AnyFrontend:
     def __init__(self, scene: Scene, view: View | None = None) -> None:
         self.scene = scene
         self.heard: list[tuple[Command, CommandReply]] = []
-        brokers = scene.brokers("placed on", invariant.REPLICAS + 1)
+        brokers = scene.brokers("placed on", scene.replicas + 1)
         options = Options(
             brokers,
-            invariant.REPLICAS,
+            scene.replicas,
             any_integer("segment_max_bytes"),
             rank_fun=lambda _segment_id, broker: -brokers.index(broker),
         )
-        held = lazy_map("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
         self.front = Frontend(
             options,
-            replace(FIRST_VIEW, vnodes=held) if view is None else view,
+            scene.lazy_view("view") if view is None else view,
             heads=self._lazy_optional_entry("a head", self.head),
             rolling=self._lazy_optional_entry("an owed roll", self._any_pending_roll),
             journal=(),
+            durable=self._lazy_optional_entry("a mark", partial(any_integer, "mark")),
             **{name: lemma.any_value(name, name) for name in lemma.FREE},
         )
 
@@ -110,7 +120,12 @@ class AnyFrontend:
         scene.assume(
             invariant.a_head_is_as_it_was_opened, segment_id, start, broker_numbers(replicas)
         )
+        self.assume_reached(segment_id)
         return Head(segment_id, start, any_integer(f"{name}.bytes"), replicas)
+
+    def assume_reached(self, segment_id: SegmentId) -> None:
+        """Assume that the frontend's view lists this segment or a later one."""
+        self.scene.assumed.append(ascending(segment_id.seq, newest_in(self.front.view)))
 
     def _any_pending_roll(self) -> Roll:
         def sent_at(_draw: object) -> Any:  # noqa: ANN401 - a time or None
@@ -126,21 +141,49 @@ class AnyFrontend:
         scene, name = self.scene, f"reply {len(self.heard) + 1}"
         scene.claim_command(command)
         unheard = (TIMEOUT, Unexpected("garbled"))
-        reply = scene.pick(name, *unheard, *cluster_steps.replies_to(command))
+        reply = scene.pick(name, *unheard, *control_steps.replies_to(command))
         self.heard.append((command, reply))
         if any(reply is each for each in unheard):
             return held, reply
-        if promise := cluster_steps.reply_guarantee(command, reply):
+        if promise := control_steps.reply_guarantee(command, reply):
             scene.assume(promise[0], command.segment_id, *promise[1:])
         if not isinstance(cast("object", held.vnodes), LazyMap):
             scene.require(len(scene.claim_view_shape(held)) <= scene.segments)
-        if scene.may(f"{name} leaves the view as it is"):
-            return held, reply
-        return replace(FIRST_VIEW, vnodes=cast("Any", _LazyReplyView(scene, name, held))), reply
+        came = held
+        if not scene.may(f"{name} leaves the view as it is"):
+            came = replace(FIRST_VIEW, vnodes=cast("Any", _LazyReplyView(scene, name, held)))
+        # The log lists the newest segment that was ever opened, and the reply brings that.
+        scene.assumed.append(ascending(newest_in(self.front.view), newest_in(came)))
+        if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
+            scene.assumed.append(ascending(command.segment_id.seq, newest_in(came)))
+        return came, reply
 
-    def claim_invariant(self, after: Frontend) -> None:
-        """Record the proof goal that the frontend still satisfies the invariant after a call."""
+    def claim_seals_have(self, size: int, sealed_at: int) -> None:
+        """Record the proof goal that each seal that was sent has this size and this time."""
+        for seal in (each for each, _ in self.heard if isinstance(each, SealSegment)):
+            found = seal.byte_size, seal.sealed_at
+            self.scene.conclude(
+                invariant.a_seal_has_the_true_size_and_time, found, (size, sealed_at)
+            )
+
+    def claim_horizon(self, after: Frontend, learned: Learned | None) -> None:
+        """Record the proof goal that a call changes the view and the mark by an abstract step."""
+        old, new = (
+            Horizon(newest_in(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
+        )
+        segment_id, end = learned or (SegmentId(RANGE, any_integer("none.seq")), 0)
+        is_step = abstract_log.moves_horizon(old, new, segment_id.seq, ascending(new.mark, end))
+        self.scene.conclude(invariant.each_step_is_one_of_the_abstract_log, is_step)
+
+    def claim_invariant(
+        self, after: Frontend, learned: Learned | None = None, *, is_read: bool = False
+    ) -> None:
+        """Record the proof goal that the frontend still satisfies the invariant after a call.
+
+        `is_read` says that the call may replace the view without a note in the journal.
+        """
         scene, before = self.scene, self.front
+        newest = newest_in(after.view)
         changed = {}
         for each in (it for it in fields(Frontend) if it.name not in UNREAD):
             new = getattr(after, each.name)
@@ -148,27 +191,35 @@ class AnyFrontend:
                 new = new.source
             if new is not getattr(before, each.name):
                 changed[each.name] = new
-        scene.require(changed.keys() <= {*lemma.FREE, "view", "heads", "rolling", "journal"})
+        scene.require(
+            changed.keys() <= {*lemma.FREE, "view", "heads", "rolling", "journal", "durable"}
+        )
         scene.require(after.journal is not None)
-        for name in (*lemma.FREE, "heads", "rolling"):
+        for name in (*lemma.FREE, "heads", "rolling", "durable"):
             scene.require(lemma.has_no_other_range(changed.get(name, ())))
         if "view" in changed:
             scene.claim_view(after.view)
+            scene.conclude(invariant.a_view_never_goes_back, newest_in(before.view), newest)
+            scene.require(is_read or bool(after.journal) or equal(newest_in(before.view), newest))
+        if "durable" in changed:
+            self.claim_horizon(after, learned)
         for head in changed.get("heads", {}).values():
+            scene.require(head.id.range_id == RANGE)
+            scene.conclude(invariant.a_view_never_goes_back, head.id.seq, newest)
             given = head.start_offset, broker_numbers(head.replica_set)
             scene.claim(invariant.a_head_is_as_it_was_opened, head.id, *given)
         for roll in changed.get("rolling", {}).values():
             scene.claim_roll(roll)
 
 
-def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[cluster_steps.SegmentCommand, ...]:
+def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[control_steps.SegmentCommand, ...]:
     segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
     move = SetSegmentReplicas(segment_id, replicas)
     if scene.counts_moves:
         named = scene.brokers(f"{name}.expected"), any_integer(f"{name}.moves")
         move = ReplaceSegmentReplicas(segment_id, replicas, *named)
     register = RegisterSegment(RANGE, segment_id, replicas, any_integer(f"{name}.start"))
-    return register, cluster_steps.any_seal(segment_id), move, DeleteSegment(segment_id)
+    return register, control_steps.any_seal(segment_id), move, DeleteSegment(segment_id)
 
 
 def reply_brings_a_view(scene: Scene) -> None:
@@ -179,11 +230,12 @@ def reply_brings_a_view(scene: Scene) -> None:
     """
     held = view_with(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
     command = scene.pick("the command", *_one_command_of_each_kind(scene, "command"))
-    reply = scene.pick("the reply", *cluster_steps.replies_to(command))
-    if promise := cluster_steps.reply_guarantee(command, reply):
+    reply = scene.pick("the reply", *control_steps.replies_to(command))
+    if promise := control_steps.reply_guarantee(command, reply):
         scene.assume(promise[0], command.segment_id, *promise[1:])
-    log = lazy_map("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
-    came = scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply)
+    log = scene.lazy_view("log")
+    came = scene.rules.bring(log, held, command, reply)
+    scene.conclude(invariant.a_view_never_goes_back, newest_in(log), newest_in(came))
     if came is not held:
         scene.require(came != held)
         scene.claim_view(came)
@@ -199,7 +251,8 @@ def produce_is_planned(scene: Scene) -> None:
     caller.claim_invariant(after)
     if isinstance(reply, Planned):
         scene.require(len(reply.dispatches) == 1)
-        scene.claim_dispatch(reply.dispatches[0], batch)
+        scene.claim_dispatch(sent := reply.dispatches[0], batch)
+        scene.conclude(invariant.a_view_never_goes_back, sent.segment_id.seq, newest_in(after.view))
 
 
 def produce_waits(scene: Scene) -> None:
@@ -208,18 +261,20 @@ def produce_waits(scene: Scene) -> None:
     The call must acknowledge the batch at the offsets that the primary assigned.
     """
     caller, batch, answers = AnyFrontend(scene), scene.batch(), list[ReplicateReply]()
+    learned: list[Learned] = []
 
     def claim_and_answer_batch(sent: Dispatch) -> ReplicateReply:
         scene.claim_dispatch(sent, batch)
         end = any_integer("answer.offset")
         ways: tuple[ReplicateReply, ...] = (Appended(end), Sealed(end), TIMEOUT)
         answers.append(scene.pick("the primary answers", *ways))
+        learned.extend([(sent.segment_id, end + 1)] if answers[-1] is ways[0] else [])
         return answers[-1]
 
     after, reply = scene.rules.produce(
         caller.front, TOPIC, batch, claim_and_answer_batch, caller.answer_command
     )
-    caller.claim_invariant(after)
+    caller.claim_invariant(after, *learned[:1])
     if isinstance(reply, Produced):
         part, count = invariant.a_batch_is_acknowledged_where_it_was_written, symbolic_len(batch)
         (answer,), (placed,) = answers, reply.placements
@@ -233,8 +288,10 @@ def batch_is_answered(scene: Scene) -> None:
     """Prove the step in which a frontend receives any answer to a batch, or gives the batch up."""
     rules, caller, sent = scene.rules, AnyFrontend(scene), scene.dispatch(scene.batch())
     end, kind = any_integer("answer.offset"), scene.pick("it hears", Appended, Sealed, Failed)
+    caller.assume_reached(sent.segment_id)
     if kind is Appended:
-        caller.claim_invariant(rules.adopt_answer(caller.front, sent, end)[0])
+        after = rules.adopt_answer(caller.front, sent, end)[0]
+        caller.claim_invariant(after, (sent.segment_id, end + 1))
     elif kind is Sealed:
         caller.claim_invariant(rules.forget_sealed(caller.front, RANGE, sent.segment_id, end))
     else:
@@ -293,6 +350,13 @@ def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
     scene.assume(part, roll.segment_id, broker_number(roll.primary), end)
     record = scene.rules.record_fence if is_owed else scene.rules.record_seal
     caller.claim_invariant(record(caller.front, roll, end, size, now, caller.answer_command)[0])
+    caller.claim_seals_have(size, now)
+
+
+def reshape_is_sent(scene: Scene) -> None:
+    """Prove the step in which a frontend sends a split or a merge, which is safe at any time."""
+    caller, parents = AnyFrontend(scene), scene.pick("the parents", (RANGE,), (RANGE, OTHER))
+    caller.claim_invariant(scene.rules.reshape(caller.front, parents, caller.answer_command)[0])
 
 
 # Coordinating
@@ -301,28 +365,32 @@ def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
 def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     """Prove the step in which a frontend sends the commands that a coordinator has planned.
 
-    The coordinator has just planned them on that frontend's view.
+    A move was planned on the segment as that frontend's view still lists it.
     """
     view = scene.view("view")
     caller, listed = AnyFrontend(scene, view), [*metadata_of(view, TOPIC).segments.items()]
     if not listed:
         raise ExcludedError("the view lists no segment for the coordinator to plan for")
     segment_id, segment = scene.pick("it is about", *listed)
-    if SealSegment in kinds and segment.length is not None:
-        raise ExcludedError("the segment is sealed already, so no seal is planned for it")
+    if kinds == coordinator_steps.PLANS[2] and segment.length is not None:
+        raise ExcludedError("a failover is planned for an active segment")
     move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
-    plan = tuple(each for each in (cluster_steps.any_seal(segment_id), move) if type(each) in kinds)
+    seal = control_steps.any_seal(segment_id)
+    plan = tuple(each for each in (seal, move) if type(each) in kinds)
     for command in plan:
-        part, *given = cluster_steps.plan_precondition(scene, segment, command)
+        part, *given = coordinator_steps.plan_precondition(scene, segment, command)
         scene.assume(part, segment_id, *given)
     after, answer = scene.rules.apply_heal_reply(caller.front, plan, caller.answer_command)
     caller.claim_invariant(after)
+    caller.claim_seals_have(*cast("tuple[int, int]", (seal.byte_size, seal.sealed_at)))
     if kinds == (SetSegmentReplicas,) and scene.rules.may_clear_old_copy(answer):
-        ((sent, reply),) = caller.heard  # only then does `move_lands` delete a copy
+        ((sent, reply),) = caller.heard  # only then does `move_lands` allow an order to clear
         assert isinstance(sent, SetSegmentReplicas), "it is the move of the plan"
         pairs = zip(broker_numbers(sent.replica_set), broker_numbers(move.replica_set), strict=True)
         scene.require(reply == Ok(), equal(sent.segment_id.seq, segment_id.seq))
         scene.require(*(equal(*pair) for pair in pairs))
+        named = getattr(sent, "moves", 0)
+        scene.require(segment.length is None or equal(named, entry_of(segment).moves))
 
 
 def nothing_is_planned(scene: Scene) -> None:
@@ -332,15 +400,21 @@ def nothing_is_planned(scene: Scene) -> None:
 
 
 def segment_expires(scene: Scene) -> None:
-    """Prove the step in which retention deletes any segment that was ever opened.
+    """Prove the step in which retention deletes any segment that a request covers.
 
     Retention may then also delete the segment's copies.
     """
     rules, caller, segment_id = scene.rules, AnyFrontend(scene), scene.segment_id("expiring")
-    scene.assume(invariant.only_an_opened_segment_is_deleted, segment_id)
-    after, reply = rules.delete_segment(caller.front, segment_id, caller.answer_command)
+    scene.assume(invariant.only_a_covered_segment_is_deleted, segment_id)
+    after, is_listed = calling.expire_segment(
+        rules.delete_segment,
+        rules.is_removal_repeated,
+        caller.front,
+        segment_id,
+        caller.answer_command,
+    )
     caller.claim_invariant(after)
-    if rules.may_remove_copies(not calling.is_unlisted(reply)):
+    if rules.may_remove_copies(is_listed):
         scene.claim(invariant.only_expired_records_are_removed, segment_id)
 
 
@@ -350,7 +424,8 @@ def segment_expires(scene: Scene) -> None:
 def read_is_installed(scene: Scene) -> None:
     """Prove the step in which a frontend replaces its view by a read of the control plane.
 
-    The read may be of any age, and the control plane's shard (vnode) may have failed to answer it.
+    The read is older than the view only if the frontend has journaled a command since it began.
+    The control plane's shard (vnode) may have failed to answer it.
     """
     caller, commands = AnyFrontend(scene), _one_command_of_each_kind(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
@@ -359,20 +434,29 @@ def read_is_installed(scene: Scene) -> None:
     read = PendingRead(view, frozenset({DEFAULT_VNODE}), since)
     if scene.may("the vnode answers"):
         read = PendingRead(scene.view("read"), since=since)
-    caller.claim_invariant(scene.rules.install(replace(caller.front, journal=journal), read))
+        is_newer = ascending(newest_in(caller.front.view), newest_in(read.view))
+        scene.assumed.append(bool(since) or is_newer)
+    after = scene.rules.install(replace(caller.front, journal=journal), read)
+    caller.claim_invariant(after, is_read=True)
 
 
 def ends_are_recovered(scene: Scene) -> None:
     """Prove the step in which a frontend recovers its range's end: any offset, or none."""
     caller, last = AnyFrontend(scene), SegmentId(RANGE, any_integer("last.seq"))
     end = scene.pick("the end is", None, any_integer("end"))
-    caller.claim_invariant(scene.rules.recover(caller.front, ((last, end),)))
+    caller.assume_reached(last)
+    after = scene.rules.recover(caller.front, ((last, end),))
+    caller.claim_invariant(after, None if end is None else (last, end))
 
 
 def frontend_restarts(scene: Scene) -> None:
     """Prove the step in which a frontend starts or restarts, with a view of any age."""
     caller = AnyFrontend(scene)
-    caller.claim_invariant(scene.rules.restart(caller.front, scene.view("read")))
+    after = scene.rules.restart(caller.front, scene.view("read"))
+    scene.require(not after.heads, not after.durable)
+    caller.front = replace(caller.front, view=after.view)  # with neither, the view may go back
+    scene.claim_view(after.view)
+    caller.claim_invariant(after)
 
 
 def helper_is_called(scene: Scene) -> None:
@@ -386,7 +470,7 @@ def helper_is_called(scene: Scene) -> None:
 
 LEMMA = "a helper is called"
 STEPS: Mapping[str, Step] = {
-    "a failover is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[2]),
+    "a failover is sent": partial(plan_is_sent, kinds=coordinator_steps.PLANS[2]),
     "a read is installed": read_is_installed,
     "a produce waits": produce_waits,
     "a produce is planned": produce_is_planned,
@@ -394,14 +478,15 @@ STEPS: Mapping[str, Step] = {
     LEMMA: helper_is_called,
     "a fence is recorded": partial(answer_is_recorded, is_owed=True),
     "a seal is recorded": partial(answer_is_recorded, is_owed=False),
-    "a move is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[1]),
-    "a seal is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[0]),
+    "a move is sent": partial(plan_is_sent, kinds=coordinator_steps.PLANS[1]),
+    "a seal is sent": partial(plan_is_sent, kinds=coordinator_steps.PLANS[0]),
     "an empty plan is sent": nothing_is_planned,
     "a batch is answered": batch_is_answered,
     "rolls are requested": rolls_are_requested,
     "fences are sent": fences_are_sent,
     "an operator closes the head": head_is_closed_by_hand,
     "a fence fails": fence_fails,
+    "a split or merge is sent": reshape_is_sent,
     "a segment expires": segment_expires,
     "ends are recovered": ends_are_recovered,
     "a frontend restarts": frontend_restarts,

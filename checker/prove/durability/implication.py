@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Iterable
 
 import z3
 
-from malachi_model.checker.prove.durability.scenes import FUNCTIONS
 from malachi_model.checker.prove.solving import NO_LIMIT, Hearer, UndecidedError
 from malachi_model.checker.support.formulas import Formula, all_of, negation, smtlib
 
@@ -26,7 +25,13 @@ def unknowns_in(texts: Iterable[str]) -> list[str]:
 
 def _smt_script(formulas: Collection[str]) -> str:
     constants = (f"(declare-fun {name} () Int)" for name in unknowns_in(formulas))
-    return "\n".join((*FUNCTIONS, *constants, *(f"(assert {each})" for each in formulas)))
+    used = sorted({each for text in formulas for each in re.findall(r"\((\w+)/(\d) ", text)})
+    functions = (
+        f"(declare-fun {name}/{arity} ({' '.join(['Int'] * int(arity))}) {sort})"
+        for name, arity in used
+        for sort in ["Bool" if "is_" in name or "has_" in name else "Int"]
+    )
+    return "\n".join((*functions, *constants, *(f"(assert {each})" for each in formulas)))
 
 
 class ClaimSolver:
@@ -37,7 +42,8 @@ class ClaimSolver:
     """
 
     def __init__(self, timeout: float, hear: Hearer | None = None) -> None:
-        self._solver = z3.SimpleSolver()
+        self._context = z3.Context()  # so that no earlier step changes how Z3 searches
+        self._solver = z3.SimpleSolver(self._context)
         self._solver.set("timeout", round(min(max(1, timeout * 1000), NO_LIMIT)))
         self._hear = hear
         self._parsed: dict[str, z3.BoolRef] = {}
@@ -74,7 +80,7 @@ class ClaimSolver:
 
     def _parse(self, text: str) -> z3.BoolRef:
         if text not in self._parsed:
-            self._parsed[text] = z3.parse_smt2_string(_smt_script((text,)))[0]
+            self._parsed[text] = z3.parse_smt2_string(_smt_script((text,)), ctx=self._context)[0]
         return self._parsed[text]
 
     def _evaluator_for(self, model: z3.ModelRef) -> Valuation:

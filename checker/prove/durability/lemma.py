@@ -17,17 +17,17 @@ from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
 from malachi_model.checker.model.calls.unread_fields import UNREAD
-from malachi_model.checker.model.mechanisms.variables import RANGE
-from malachi_model.checker.prove.durability.scenes import Scene, any_integer
+from malachi_model.checker.prove.durability.scenes import RANGE, AnySubset, Scene, any_integer
 from malachi_model.checker.prove.paths import Draw, ExcludedError, active_draw
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges
+from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, RangeId, SegmentId
 
 _CACHE_IGNORES = ("sys",)  # the loaded modules
 
-FREE = ("offsets", "sequences", "fencing", "durable", "closed", "unrecovered", "guessed")
+FREE = ("offsets", "sequences", "fencing", "closed", "unrecovered", "guessed")
 """The fields of a frontend that the invariant does not constrain: they may have any values."""
 AFTER_A_SEAL = ("offsets", "guessed", "heads", "rolling")
 
@@ -54,7 +54,6 @@ HELPERS: Mapping[str, HelperSpec] = {
     "rolling._clear_fencing": HelperSpec(("range", "segment"), ("fencing",)),
     "healing._close_head": HelperSpec(("segment",), AFTER_A_SEAL, reads_view=True),
     "refreshing._drop_stale_head": HelperSpec(("range", "head"), AFTER_A_SEAL, reads_view=True),
-    "repairs._marked": HelperSpec(("range", "integer"), ("durable",)),
     "repairs._closed": HelperSpec(("segment", "integer"), ("closed",)),
 }
 
@@ -125,7 +124,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
     """Run any of `HELPERS`; claim it changes only its listed fields. `head` makes any `Head`."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
-    unread = ("options", "journal", *(() if helper.reads_view else ("view",)))
+    unread = ("options", "journal", "durable", *(() if helper.reads_view else ("view",)))
     front = replace(front, **dict.fromkeys(unread, cast("Any", object())))
     made: Mapping[str, Callable[[], object]] = {
         "range": lambda: RANGE,
@@ -165,22 +164,41 @@ def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend: 
     return replace(front, **changes)
 
 
-@contextmanager
-def helpers_stubbed() -> Iterator[None]:
-    """Within the block, replace each reference function in `HELPERS` by a stub.
+def helper_stubs() -> dict[str, object]:
+    """Return a stub for each of `HELPERS`. It makes any change that the helper may make."""
+    return {name: partial(_helper_stub, helper) for name, helper in HELPERS.items()}
 
-    The stub makes arbitrary changes to the frontend's fields that the function may change.
+
+def candidate_stubs() -> dict[str, object]:
+    """Return stubs by which a failover asks any replicas of any heads.
+
+    The step `a failover begins` proves that this includes what the functions return.
     """
+
+    def candidates(*given: object) -> Iterator[tuple[SegmentId, AnySubset]]:
+        scene = cast("Scene", active_draw().made["scene"])
+        metadata = next(each for each in given if isinstance(each, Metadata))
+        for segment_id, segment in sorted(metadata.segments.items()):
+            if segment.length is None and scene.may(f"{segment_id.seq} fails over"):
+                yield segment_id, AnySubset(scene, "it asks", segment.replica_set)
+
+    names = "coordinating.failover_candidates", "repairs.failover_without_a_majority"
+    return dict.fromkeys(names, lambda *given: tuple(candidates(*given)))
+
+
+@contextmanager
+def stubbed(stubs: Mapping[str, object]) -> Iterator[None]:
+    """Within the block, replace functions of the reference, named like `store.cut`, by stubs."""
     places = [
-        (vars(module), word, value, helper)
-        for name, helper in HELPERS.items()
+        (vars(module), word, value, stub)
+        for name, stub in stubs.items()
         for module_name, module in [*sys.modules.items()]
         if module_name.startswith(f"{reference.__name__}.")
         for word, value in vars(module).items()
         if value is _reference_function(name)
     ]
-    for namespace, word, _, helper in places:
-        namespace[word] = partial(_helper_stub, helper)
+    for namespace, word, _, stub in places:
+        namespace[word] = stub
     try:
         yield
     finally:

@@ -16,16 +16,30 @@ class RepairNeed(NamedTuple):
 NEEDED: Mapping[str, RepairNeed] = {
     "fetch-topic": RepairNeed("refused-command", ("a reply brings a view",)),
     "no-replay": RepairNeed("stale-replay", ("a read is installed",)),
+    "read-horizon": RepairNeed(
+        "uncommitted-read",
+        (
+            "an offset is read",
+            "a page is read",
+            "a page of a history is read",
+            "a history is read",
+            "a recovery decides",
+        ),
+    ),
     "keep-edge": RepairNeed("expired-range", ("a deletion lands", "a registration lands")),
     "fixed-head": RepairNeed("moved-head", ("a move of an active segment lands",)),
     "listed-replicas": RepairNeed("moved-head", ("a move is sent", "a failover is sent")),
     "expected-replicas": RepairNeed(
         "late-move",
-        ("a move of a sealed segment lands", "a failover is decided", "a segment is healed"),
+        (
+            "a move of a sealed segment lands",
+            "a new replica is named",
+            "a failover is decided",
+            "a move is sent",
+        ),
     ),
-    "keep-latch": RepairNeed(
-        "forgotten-fence", ("a copy is removed", "a move of a sealed segment lands")
-    ),
+    "keep-latch": RepairNeed("forgotten-fence", ("a copy is removed", "an old copy is cleared")),
+    "numbered-removals": RepairNeed("late-removal", ("a healing copy arrives",)),
 }
 
 

@@ -3,7 +3,7 @@
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
@@ -15,12 +15,21 @@ from typing import Any
 from malachi_model import reference
 from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, with_changes
-from malachi_model.checker.prove.durability import cluster_steps, frontend_steps, lemma
+from malachi_model.checker.prove.durability import (
+    cluster_steps,
+    control_steps,
+    coordinator_steps,
+    frontend_steps,
+    invariant,
+    lemma,
+    reading_steps,
+    upper_layer,
+)
 from malachi_model.checker.prove.durability.formulas import smt_term
 from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.invariant import Part, segment_facts
 from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, lifetime_of
-from malachi_model.checker.prove.durability.symbols import symbolic_records, symbolic_segment_ids
+from malachi_model.checker.prove.durability.symbols import symbolic_ids, symbolic_records
 from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
 from malachi_model.checker.prove.paths import CodePath, Explorer
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
@@ -35,8 +44,18 @@ from malachi_model.spec.replies import CommandReply
 
 _CACHE_IGNORES = ("_noting", "time")  # they measure, and decide nothing
 
-STEPS: Mapping[str, Step] = {**frontend_steps.STEPS, **cluster_steps.STEPS}
+STEPS: Mapping[str, Step] = {
+    **frontend_steps.STEPS,
+    **reading_steps.STEPS,
+    **control_steps.STEPS,
+    **cluster_steps.STEPS,
+    **coordinator_steps.STEPS,
+    **upper_layer.STEPS,
+}
+PARTS = (*upper_layer.PARTS, *invariant.PARTS)
+"""All conditions of both layers."""
 Plain = dict[str, object]
+REPLICAS = 3
 
 
 def command_at_any_time(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -100,8 +119,9 @@ class _StepResults:
             return
         if error is not None:
             scene.require(False)
-        if scene.claims and not self.is_taken:
-            self.is_taken = self.judge.counterexample(facts, [False]) is not None
+        if scene.claims and scene.has_effect and not self.is_taken:
+            example = facts if scene.example is None else dict.fromkeys(map(smtlib, scene.example))
+            self.is_taken = self.judge.counterexample(example, [False]) is not None
         for part in dict(scene.claims):
             self.paths[part] += 1
         if self._next_counterexample(facts, scene) is not None:
@@ -120,8 +140,8 @@ class _StepResults:
         """Store in `refuted` a counterexample for each further condition that a path breaks."""
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
-        for seq in scene.named.values():
-            facts |= dict.fromkeys(smtlib(each) for _, each in segment_facts(lifetime_of(seq)))
+        for it in (lifetime_of(each, scene.replicas) for each in scene.named.values()):
+            facts |= dict.fromkeys(smtlib(each) for _, each in segment_facts(it, it.replicas))
         while value_of := self._next_counterexample(facts, scene):
             for part, claim in scene.claims:
                 if part not in self.refuted and not value_of(smtlib(claim)):
@@ -153,6 +173,15 @@ def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
     return dict.fromkeys(smtlib(each) for each in facts if each is not True)
 
 
+def _stubs_for(step: str) -> dict[str, object]:
+    """Return the stubs that stand for functions of the reference in a step."""
+    if step == coordinator_steps.DECIDED:
+        return lemma.candidate_stubs()
+    return (
+        lemma.helper_stubs() if step in frontend_steps.STEPS.keys() - {frontend_steps.LEMMA} else {}
+    )
+
+
 def prove_step(
     name: str,
     rules: Rules,
@@ -160,6 +189,7 @@ def prove_step(
     timeout: float = 300.0,
     hear: Hearer | None = None,
     *,
+    replicas: int = REPLICAS,
     stops_at_first: bool = False,
 ) -> Plain:
     """Prove one step of the durability proof, and return the result as a dict for JSON."""
@@ -168,14 +198,14 @@ def prove_step(
     shapes, ran, unknown = set(), set[str](), None
 
     def run() -> tuple[Scene, Exception | None]:
-        return _run_step(STEPS[name], Scene(explorer, rules, segments))
+        return _run_step(STEPS[name], Scene(explorer, rules, segments, replicas))
 
     with (
         _noting(ran),
         symbolic_lengths(),
-        symbolic_segment_ids(),
+        symbolic_ids(),
         symbolic_records(),
-        nullcontext() if name == frontend_steps.LEMMA else lemma.helpers_stubbed(),
+        lemma.stubbed(_stubs_for(name)),
         closing(explorer.paths(run)) as paths,
     ):
         try:
@@ -234,8 +264,15 @@ def _counterexample_json(
     for name, value in values.items():
         group, _, word = name.partition(".")
         groups[group if word else "values"].append(f"{word or name} = {value:,}")
-    seqs = sorted({value_of(smt_term(each)) for each in scene.named.values()})
-    segments = (f"segment {seq:,}: {_describe_segment(seq, value_of)}" for seq in seqs)
+    ids = {
+        tuple(value_of(smt_term(seq)) for seq in (each.range_id.seq, each.seq)): each
+        for each in scene.named.values()
+    }
+    segments = (
+        f"segment {seq:,} of range {owner:,}: {_describe_segment(it, value_of)}"
+        for owner, seq in sorted(ids)
+        for it in [lifetime_of(ids[owner, seq], scene.replicas)]
+    )
     before = [*segments, *(f"{group}: {', '.join(said)}" for group, said in groups.items())]
     return {
         "label": label,
@@ -248,9 +285,7 @@ def _counterexample_json(
     }
 
 
-def _describe_segment(seq: int, value_of: Valuation) -> str:
-    it = lifetime_of(seq)
-
+def _describe_segment(it: invariant.Lifetime, value_of: Valuation) -> str:
     def number(value: int) -> str:
         return f"{value_of(smt_term(value)):,}"
 
@@ -258,7 +293,7 @@ def _describe_segment(seq: int, value_of: Valuation) -> str:
         return "never opened"
     said = [
         f"opened at {number(it.start)} on brokers {' '.join(map(number, it.first_replicas))}",
-        f"written up to {number(it.written)}, acknowledged up to {number(it.acknowledged)}",
+        f"which took records up to {' '.join(number(it.taken_by(b)) for b in it.first_replicas)}",
         *([f"sealed at {number(it.edge)}"] if value_of(smtlib(it.is_sealed)) else []),
         *(["expired"] if value_of(smtlib(it.is_expired)) else []),
     ]

@@ -1,23 +1,23 @@
 """The symbolic state of one proof step: assumed to satisfy the invariant, and checked afterwards.
 
 Each method that creates ("draws") an arbitrary symbolic value also assumes what the invariant says
-about it. Each `judge_` method takes a value that a step has produced, and records two proof goals
+about it. Each `claim_` method takes a value that a step has produced, and records two proof goals
 ("claims"): the value satisfies the invariant, and it has the same form as the drawn values.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields
-from functools import lru_cache
+from functools import cache, lru_cache
+from itertools import pairwise
 from typing import Any, TypeVar, cast
 
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
+from malachi_model.checker.model.mechanisms.variables import TOPIC
 from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.formulas import integer_if, smt_integer, smt_term
+from malachi_model.checker.prove.durability.formulas import either, flag_of, integer_of
 from malachi_model.checker.prove.durability.invariant import (
     NO_COPY,
-    REPLICAS,
     BrokerCopy,
     Claim,
     Lifetime,
@@ -25,75 +25,87 @@ from malachi_model.checker.prove.durability.invariant import (
     Part,
 )
 from malachi_model.checker.prove.durability.symbols import (
+    NO_SEGMENT,
     AnyBroker,
     AnyMetadata,
     RunList,
     broker_number,
     broker_numbers,
+    end_of,
     entry_of,
     first_offset,
+    newest_segment,
     record_run,
     runs_of,
 )
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.stand_ins import LazyMap, symbolic_len
+from malachi_model.checker.prove.stand_ins import LazyMap, lazy_map, symbolic_len
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
     ascending,
     equal,
-    formula_if,
     iff,
     implies,
     negation,
 )
 from malachi_model.reference.controlplane import Metadata
-from malachi_model.reference.repairs import MovedSegment
+from malachi_model.reference.repairs import HealedLog, MovedSegment
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, Dispatch, Roll, Segment, SegmentId, State
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Dispatch,
+    Range,
+    RangeId,
+    Roll,
+    Segment,
+    SegmentId,
+    State,
+)
 
 Value = TypeVar("Value")
 Listed = tuple[SegmentId, Segment]
 
 FIRST_VIEW = initial_view()
-EMPTY = metadata_of(FIRST_VIEW, TOPIC)
-"""The control plane's initial metadata: one topic with one range, and no segment."""
-FLAGS = ("is_opened", "is_sealed", "is_expired", "is_listed")
-INTEGERS = ("start", "written", "acknowledged", "edge", "moves")
-FUNCTIONS = (
-    *(f"(declare-fun {name} (Int) Bool)" for name in FLAGS),
-    *(f"(declare-fun {name} (Int) Int)" for name in INTEGERS),
-    *(f"(declare-fun {name} (Int Int) Int)" for name in ("first_replica", "replica")),
-    *(f"(declare-fun {name} (Int Int) Int)" for name in ("copy_start", "copy_end")),
-    *(f"(declare-fun {name} (Int Int) Bool)" for name in ("is_stored", "is_fenced")),
+TOPICS = metadata_of(FIRST_VIEW, TOPIC).topics
+(WHOLE,) = metadata_of(FIRST_VIEW, TOPIC).ranges.values()
+"""An active range with all keys."""
+RANGE, OTHER = (
+    RangeId(TOPIC, cast("Any", unknown(f"{it}.seq"))) for it in ("range", "other range")
 )
-"""The SMT-LIB declarations of the functions that describe the state before a step.
+"""The range that a step is about, and a neighbour."""
+FLAGS = ("is_opened", "is_sealed", "is_covered", "is_expired", "is_listed")
+INTEGERS = ("start", "edge", "size", "sealed_at", "moves")
+COPY_KINDS = ("none", "open", "healed", "fenced")
 
-Each takes a segment's sequence number; some also take a replica's index or a broker.
-"""
 
-
-def lifetime_of(seq: int) -> Lifetime:
-    """Return the symbolic `Lifetime`, before the step, of the segment with this sequence number."""
-    at = smt_term(seq)
+def lifetime_of(segment_id: SegmentId, replicas: int) -> Lifetime:
+    """Return the symbolic `Lifetime`, before the step, of a segment with so many replicas."""
+    at = segment_id.range_id.seq, segment_id.seq
 
     def copy_at(broker: int) -> BrokerCopy:
-        both = f"{at} {smt_term(broker)}"
-        start, end = smt_integer(f"(copy_start {both})"), smt_integer(f"(copy_end {both})")
-        return BrokerCopy(f"(is_stored {both})", start, end, f"(is_fenced {both})")
-
-    found: dict[str, Any] = {name: f"({name} {at})" for name in FLAGS}
-    found |= {name: smt_integer(f"({name} {at})") for name in INTEGERS}
-    for name in ("first_replica", "replica"):
-        found[f"{name}s"] = tuple(
-            smt_integer(f"({name} {at} {place})") for place in range(REPLICAS)
+        held: Any = (
+            (flag_of if name.startswith("is_") else integer_of)(f"copy_{name}", *at, broker)
+            for name in BrokerCopy._fields
         )
-    return Lifetime(seq, copy_at=copy_at, **found)
+        return BrokerCopy(*held)
+
+    found: dict[str, Any] = {name: flag_of(name, *at) for name in FLAGS}
+    found |= {name: integer_of(name, *at) for name in INTEGERS}
+    for name in ("first_replica", "replica"):
+        found[f"{name}s"] = tuple(integer_of(name, *at, place) for place in range(replicas))
+    return Lifetime(copy_at=_memoised(copy_at), **found)
+
+
+def _memoised(copy_at: Callable[[int], BrokerCopy]) -> Callable[[int], BrokerCopy]:
+    """Return the function with a cache, since the conditions ask for each copy many times."""
+    cached = cache(lambda spelled: copy_at(_from_hashable(spelled)))
+    return lambda broker: cached(_to_hashable(broker))
 
 
 def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count or a time
@@ -101,10 +113,18 @@ def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count 
     return unknown(name)
 
 
-def view_with(segments: Iterable[Listed]) -> View:
-    """Return a view that lists these segments."""
-    metadata = AnyMetadata(EMPTY.topics, EMPTY.ranges, Map(segments))
+def view_with(segments: Iterable[Listed], ranges: Mapping[RangeId, Range] | None = None) -> View:
+    """Return a view that lists these segments and ranges; by default `RANGE` alone."""
+    metadata = AnyMetadata(TOPICS, Map(ranges or {RANGE: WHOLE}), Map(segments))
     return replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: metadata}))
+
+
+def newest_in(view: View) -> int:
+    """Return the highest segment id in a view of one range, without drawing a lazy view."""
+    held: object = view.vnodes
+    if isinstance(held, LazyMap):
+        return unknown(f"{held.name}.newest")
+    return newest_segment(metadata_of(view, TOPIC))
 
 
 def _to_hashable(value: object) -> object:
@@ -125,9 +145,9 @@ def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
 
 @lru_cache(maxsize=1 << 12)
 def _condition_formula(part: Part, spelled: object) -> Formula:
-    """Return the formula of the condition `part`; `spelled` is (seq, *args), made hashable."""
-    seq, *given = _from_hashable(spelled)
-    return part(lifetime_of(seq), *given)
+    """Return the formula of the condition `part`; `spelled` is (id, replicas, *args), hashable."""
+    segment_id, replicas, *given = _from_hashable(spelled)
+    return part(lifetime_of(segment_id, replicas), *given)
 
 
 @lru_cache(maxsize=1 << 10)
@@ -143,15 +163,20 @@ class Scene:
     The path is proved if its assumptions imply its claims.
     """
 
-    def __init__(self, draw: Draw, rules: Rules, segments: int) -> None:
+    def __init__(self, draw: Draw, rules: Rules, segments: int, replicas: int) -> None:
         self.draw, self.rules = draw, rules
         draw.made["scene"] = self
         self.segments = segments
-        """The maximum number of segments that the control plane lists at one time."""
+        """The most segments of `RANGE` on which a function of the reference is run."""
+        self.replicas = replicas
+        self.has_effect = True
+        """Whether this path shows that the step is possible: not if it was refused, say."""
         self.assumed: list[Formula] = []
+        self.example: list[Formula] | None = None
+        """The assumptions for a special case, if that is easier to show to be possible."""
         self.claims: list[Claim] = []
-        self.named: dict[str, int] = {}
-        """The sequence number of each symbolic segment, by name, to show in a counterexample."""
+        self.named: dict[str, SegmentId] = {}
+        """The id of each symbolic segment, by name, to show in a counterexample."""
         self._picks: list[tuple[str, object]] = []
         self._seen: list[Listed] = []
         self._views: list[Metadata] = []
@@ -173,12 +198,14 @@ class Scene:
 
     def assume(self, part: Part, segment_id: SegmentId, *given: object) -> None:
         """Assume that `part`, one condition of the invariant, holds for a segment."""
-        self.assumed.append(_condition_formula(part, _to_hashable((segment_id.seq, *given))))
+        self.assumed.append(self._condition(part, segment_id, *given))
 
     def claim(self, part: Part, segment_id: SegmentId, *given: object) -> None:
         """Record the proof goal that the invariant `part` holds for an unchanged segment."""
-        self.require(segment_id.range_id == RANGE)
-        self.claims.append((part, _condition_formula(part, _to_hashable((segment_id.seq, *given)))))
+        self.claims.append((part, self._condition(part, segment_id, *given)))
+
+    def _condition(self, part: Part, segment_id: SegmentId, *given: object) -> Formula:
+        return _condition_formula(part, _to_hashable((segment_id, self.replicas, *given)))
 
     def conclude(self, part: Part, *given: object) -> None:
         """Record the proof goal that the invariant `part` holds for exactly these arguments."""
@@ -193,44 +220,83 @@ class Scene:
 
     # Segments, views and messages
 
-    def segment_id(self, name: str) -> SegmentId:
+    def segment_id(self, name: str, range_id: RangeId = RANGE) -> SegmentId:
         """Return a segment id with an unknown number, and remember it for counterexamples."""
-        self.named[name] = unknown(f"{name}.seq")
-        return SegmentId(RANGE, any_integer(f"{name}.seq"))
+        self.named[name] = SegmentId(range_id, any_integer(f"{name}.seq"))
+        return self.named[name]
 
-    def brokers(self, name: str, count: int = REPLICAS) -> tuple[Broker, ...]:
-        """Return `count` symbolic brokers, and assume that they are all different."""
-        brokers, are_different = _distinct_brokers(name, count)
+    def brokers(self, name: str, count: int | None = None) -> tuple[Broker, ...]:
+        """Return `count` symbolic brokers, or a replica set, and assume that they all differ."""
+        brokers, are_different = _distinct_brokers(name, count or self.replicas)
         self.assumed.append(are_different)
         return brokers
 
     def assume_valid(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> Lifetime:
         """Return a segment's symbolic `Lifetime`, and assume that it satisfies the invariant.
 
-        The same is assumed for the segment's copies at `brokers`.
+        The same is assumed for the segment's copies at its primary and at `brokers`.
         """
-        it = lifetime_of(segment_id.seq)
-        self.assumed += _cached_segment_facts(
-            _to_hashable((segment_id.seq, *broker_numbers(brokers)))
-        )
+        spelled = _to_hashable((segment_id, self.replicas, *broker_numbers(brokers)))
+        it, facts = _valid_lifetime(spelled)
+        self.assumed += facts
         return it
 
-    def segment(self, name: str, *, is_active: bool) -> Segment:
-        """Return an arbitrary active or sealed segment; assume only that its replicas differ."""
-        return _any_segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
+    def segment(self, name: str, range_id: RangeId, on: str = "", *, is_active: bool) -> Segment:
+        """Return any active or sealed segment, on brokers of its own or on `spares(on)`."""
+        replicas = self.brokers(f"{name}.replica") if not on else self.spares(on)[: self.replicas]
+        start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
+        if is_active:
+            return Segment(range_id, replicas, start, opened_at=opened)
+        length, size, sealed, moves = (
+            any_integer(f"{name}.{each}") for each in ("length", "bytes", "sealed_at", "moves")
+        )
+        return MovedSegment(
+            range_id, replicas, start, State.SEALED, length, size, opened, sealed, moves
+        )
 
-    def entries(self, name: str) -> list[Listed]:
-        """Return an arbitrary list of segments, by ascending id; only the last may be active."""
+    def spares(self, name: str) -> tuple[Broker, ...]:
+        """Return a replica set and two more brokers, all different."""
+        return self.brokers(name, self.replicas + 2)
+
+    def entries(self, name: str, on: str = "") -> list[Listed]:
+        """Return any list of segments of `RANGE`, by ascending id; only the last may be active."""
         count = self.pick(f"{name} lists", *range(self.segments + 1))
         has_head = count > 0 and self.may(f"{name} has an active segment")
+        found = self.listing(name, RANGE, count - has_head, on, has_head=has_head)
+        ids = (NO_SEGMENT, *(each.seq for each, _ in found))
+        self.assumed += (ascending(*ids[:2]), equal(unknown(f"{name}.newest"), ids[-1]))
+        return found
+
+    def listing(
+        self, name: str, range_id: RangeId, sealed: int, on: str = "", *, has_head: bool
+    ) -> list[Listed]:
+        """Return so many sealed segments of a range, by ascending id, and a head if asked."""
+        if range_id is not RANGE:
+            self.draw.assume(lambda: range_id.seq != RANGE.seq)
         found: list[Listed] = []
-        for place in range(count):
-            segment_id = self.segment_id(f"{name}.{place}")
+        for place in range(sealed + has_head):
+            segment_id = self.segment_id(f"{name}.{place}", range_id)
             for earlier, _ in found:
                 self.draw.assume(lambda: earlier.seq < segment_id.seq)  # noqa: B023 - called at once
-            is_active = has_head and place == count - 1
-            found.append((segment_id, self.segment(f"{name}.{place}", is_active=is_active)))
+            segment = self.segment(f"{name}.{place}", range_id, on, is_active=place == sealed)
+            found.append((segment_id, segment))
         return found
+
+    def neighbours(self, sealed: int, *, has_head: bool) -> list[Listed]:
+        """Return either no segment of the range `OTHER`, or such a `listing` of it."""
+        has_any = self.may("another range lists segments")
+        return self.listing("other", OTHER, sealed * has_any, has_head=has_head and has_any)
+
+    def metadata_with(self, listed: Iterable[Listed]) -> Metadata:
+        """Return what a coordinator's view has of two active ranges, and assume it to be valid."""
+        valid = [self.assume_listed(*each) for each in listed]
+        return metadata_of(view_with(valid, {RANGE: WHOLE, OTHER: WHOLE}), TOPIC)
+
+    def assume_in_order(self, listed: list[Listed]) -> list[Listed]:
+        """Assume of a range's listed segments what the upper layer proves: none overlap."""
+        ends = [at for _, it in listed for at in entry_of(it)[:2] if at is not None]
+        self.draw.assume(lambda: all(low <= high for low, high in pairwise(ends)))
+        return listed
 
     def assume_listed(self, segment_id: SegmentId, segment: Segment) -> Listed:
         """Assume that a valid view lists `segment` under this id, and return the pair."""
@@ -244,39 +310,36 @@ class Scene:
         self._views.append(view.vnodes[DEFAULT_VNODE])
         return view
 
-    def claim_view_shape(self, view: View) -> list[Listed]:
+    def lazy_view(self, name: str) -> View:
+        """Return an arbitrary valid view, whose content is drawn when it is first read."""
+        held = lazy_map(name, DEFAULT_VNODE, lambda _: metadata_of(self.view(name), TOPIC))
+        return replace(FIRST_VIEW, vnodes=held)
+
+    def claim_view_shape(self, view: View, like: View | None = None) -> list[Listed]:
         """Record the proof goal that a view is well formed, and return its segments.
 
-        The form is the one that `entries` produces: ids ascend, and only the last segment may be
-        active.
+        Only the last segment of a range may be active. All else is as in the view `like`, which by
+        default has `RANGE` alone.
         """
         self.require(view.ring == FIRST_VIEW.ring, [*view.vnodes] == [DEFAULT_VNODE])
-        metadata = metadata_of(view, TOPIC)
+        metadata, model = (metadata_of(each, TOPIC) for each in (view, like or view_with(())))
         rest = (each.name for each in fields(Metadata) if each.name != "segments")
-        self.require(*(getattr(metadata, name) == getattr(EMPTY, name) for name in rest))
+        self.require(*(getattr(metadata, name) == getattr(model, name) for name in rest))
         listed = [*metadata.segments.items()]
         for segment_id, segment in listed:
             is_active = segment.state is State.ACTIVE
             when_sealed = (segment.length, segment.byte_size, segment.sealed_at)
             self.require(
-                segment_id.range_id == segment.range_id == RANGE,
+                segment_id.range_id == segment.range_id and segment.range_id in model.ranges,
                 segment.opened_at is not None,
-                len(segment.replica_set) == REPLICAS,
+                len(segment.replica_set) == self.replicas,
                 *((each is None) == is_active for each in when_sealed),
             )
             if is_active:
                 self.require(not isinstance(segment, MovedSegment))
-                self.require(*(ascending(other.seq, segment_id.seq) for other, _ in listed))
+                own = (each for each, _ in listed if each.range_id == segment_id.range_id)
+                self.require(*(ascending(each.seq, segment_id.seq) for each in own))
         return listed
-
-    def lone_segment(self) -> tuple[Metadata, SegmentId, Segment]:
-        """Return metadata that lists just one arbitrary segment, then its id and the segment.
-
-        The segment may be active or sealed.
-        """
-        segment = self.segment("segment", is_active=self.may("the view has it active"))
-        listed = self.assume_listed(self.segment_id("segment"), segment)
-        return metadata_of(view_with([listed]), TOPIC), *listed
 
     def claim_view(self, view: View) -> None:
         """Record the proof goal that a view satisfies the invariant."""
@@ -304,7 +367,7 @@ class Scene:
 
     def claim_roll(self, roll: Roll) -> None:
         """Record the proof goal that a roll, and so its fence, satisfies the invariant."""
-        self.require(roll.range_id == RANGE)
+        self.require(roll.range_id == roll.segment_id.range_id == RANGE)
         given = roll.start_offset, broker_number(roll.primary)
         self.claim(invariant.a_roll_names_the_primary, roll.segment_id, *given)
 
@@ -328,7 +391,8 @@ class Scene:
         self.claim(
             invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
         )
-        self.require(sent.range_id == RANGE, equal(broker_number(sent.primary), replicas[0]))
+        self.require(sent.range_id == sent.segment_id.range_id == RANGE)
+        self.require(equal(broker_number(sent.primary), replicas[0]))
         self.require(equal(sent.count, count), equal(symbolic_len(sent.records), count))
         place = 0
         for run in runs_of(sent.records):
@@ -339,16 +403,17 @@ class Scene:
         """Record the proof goal that a command is safe however late it arrives."""
         if isinstance(command, commands.RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
-            self.require(invariant.are_replicas(broker_numbers(command.replica_set)))
+            replicas = broker_numbers(command.replica_set)
+            self.require(len(replicas) == self.replicas, invariant.are_different(replicas))
         elif isinstance(
             command, commands.SealSegment | commands.SetSegmentReplicas | commands.DeleteSegment
         ):
             part, *given = precondition_of(command)
             self.claim(part, command.segment_id, *given)
         else:
-            self.require(False)
+            self.require(isinstance(command, commands.SplitRange | commands.MergeRanges))
         if isinstance(command, commands.ReplaceSegmentReplicas):
-            self.require(self.counts_moves, len(command.expected) == REPLICAS)
+            self.require(self.counts_moves, len(command.expected) == self.replicas)
         elif isinstance(command, commands.SetSegmentReplicas):
             self.require(not self.counts_moves)
         elif isinstance(command, commands.SealSegment):
@@ -365,18 +430,41 @@ class Scene:
 
     # Copies
 
-    def copy(self, it: Lifetime, broker: Broker, name: str) -> Log | None:
-        """Return an arbitrary copy of a segment at a broker: open, fenced, or None."""
-        held, kind = it.copy_at(broker_number(broker)), self.pick(name, "none", "open", "fenced")
-        self.assumed.append(invariant.a_copy_lies_within_its_segment(it, broker_number(broker)))
+    @property
+    def has_tails(self) -> bool:
+        """Whether a repair is on that copies records past a latch."""
+        return self.rules.confirmed_end is not None
+
+    def copy(self, segment_id: SegmentId, broker: Broker, name: str, kinds: int = 4) -> Log | None:
+        """Return an arbitrary copy of a segment at a broker, of one of the first `COPY_KINDS`.
+
+        Three kinds are enough for a function that cannot tell a healed copy from a fenced one.
+        """
+        number, kind = broker_number(broker), self.pick(name, *COPY_KINDS[:kinds])
+        held = self.assume_valid(segment_id, (broker,)).copy_at(number)
+        is_healed = kind == "healed" and self.rules.with_move is not None
+        self.assumed.append(is_healed or equal(held.move, 0))
         if kind == "none":
             self.assumed.append(negation(held.is_stored))
             return None
+        log = self.open_log(name)
+        self.assumed += [held.is_stored, iff(held.is_fenced, kind != "open")]
+        self.assumed += [equal(held.start, log.start), equal(held.end, end_of(log))]
+        if kind == "open":
+            return log
+        end: Any = any_integer(f"{name}.latch") if self.has_tails else end_of(log)
+        latch, move = Latch(end, any_integer(f"{name}.bytes")), any_integer(f"{name}.move")
+        self.assumed += [equal(held.latch, end), equal(held.move, move)]
+        return (
+            HealedLog(log.start, log.records, latch, move)
+            if is_healed
+            else replace(log, latch=latch)
+        )
+
+    def open_log(self, name: str) -> Log:
+        """Return a log without a latch, with any number of the primary's records from any start."""
         start, count = any_integer(f"{name}.start"), self.draw.integer(f"{name}.count", 0)
-        self.assumed += [held.is_stored, iff(held.is_fenced, kind == "fenced")]
-        self.assumed += [equal(held.start, start), equal(held.end, start + count)]
-        latch = Latch(start + count, any_integer(f"{name}.bytes")) if kind == "fenced" else None
-        return Log(start, cast("Any", RunList(record_run(start, count, start))), latch)
+        return Log(start, cast("Any", RunList(record_run(start, count, start))))
 
     def with_copies(self, it: Lifetime, logs: Mapping[Broker, Log | None]) -> Lifetime:
         """Return a segment's `Lifetime` with the copies of some brokers replaced by `logs`.
@@ -384,25 +472,22 @@ class Scene:
         It also records the proof goal that each new copy has the form that the proof assumes of
         copies.
         """
-        changed = [
-            (broker_number(broker), self._claim_valid_copy(log)) for broker, log in logs.items()
-        ]
+        changed = []
+        for broker, log in logs.items():
+            number, new = broker_number(broker), self.claim_well_formed(log)
+            is_open = log is not None and log.latch is None
+            taken = new.end - it.start if is_open else it.copy_at(number).taken
+            changed.append((number, new._replace(taken=taken)))
 
         def copy_at(broker: int) -> BrokerCopy:
-            found = it.copy_at(broker)
+            found: BrokerCopy = it.copy_at(broker)
             for number, new in changed:
-                is_it = equal(broker, number)
-                found = BrokerCopy(
-                    formula_if(is_it, new.is_stored, found.is_stored),
-                    integer_if(is_it, new.start, found.start),
-                    integer_if(is_it, new.end, found.end),
-                    formula_if(is_it, new.is_fenced, found.is_fenced),
-                )
+                found = either(equal(broker, number), new, found)
             return found
 
-        return replace(it, copy_at=copy_at)
+        return replace(it, copy_at=_memoised(copy_at))
 
-    def _claim_valid_copy(self, log: Log | None) -> BrokerCopy:
+    def claim_well_formed(self, log: Log | None) -> BrokerCopy:
         """Convert a log to a `BrokerCopy`, and record the proof goal that it is well formed."""
         if log is None:
             return NO_COPY
@@ -412,8 +497,9 @@ class Scene:
             is_so = offset is not None and part(offset, run.serial, end)
             self.claims.append((part, implies(ascending(1, run.count), is_so)))
             end += run.count
-        self.require(log.latch is None or equal(log.latch.end, end))
-        return BrokerCopy(is_stored=True, start=log.start, end=end, is_fenced=log.latch is not None)
+        latch, move = (log.latch.end if log.latch else end), getattr(log, "move", 0)
+        self.require(self.has_tails or equal(latch, end), log.fenced or type(log) is Log)
+        return BrokerCopy(True, log.start, end, log.fenced, latch, move, 0)
 
     # Changes
 
@@ -423,31 +509,63 @@ class Scene:
         That covers the segment itself, and every frontend and message that refers to it. There may
         be any number of those, so one of each kind with arbitrary values represents them all.
 
-        The invariants that relate two segments mention no copy, so they are checked only in the
-        control plane's steps.
         """
-        brokers = tuple(unknown(f"other.broker.{place}") for place in range(REPLICAS))
-        self.assumed += (formula for _, formula in invariant.segment_facts(old, brokers))
-        self.assumed += (invariant.a_copy_lies_within_its_segment(old, b) for b in new.replicas)
+        brokers = tuple(unknown(f"other.broker.{place}") for place in range(self.replicas))
+        known = brokers[0], old.first_replicas[0], new.first_replicas[0]
+        self.assumed += (formula for _, formula in invariant.segment_facts(old, known))
         self.claims += invariant.segment_facts(new, brokers[:1])
         for part, *given in self._referrer_conditions(brokers):
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
     def _referrer_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
         """Yield each invariant about a frontend or a message, followed by unknown arguments."""
-        start, end, moves = (unknown(f"other.{each}") for each in ("start", "end", "moves"))
-        yield invariant.a_view_lists_what_the_log_has_listed, ListEntry(start, None, brokers, moves)
-        yield invariant.a_view_lists_what_the_log_has_listed, ListEntry(start, end, brokers, moves)
+        names = "start", "end", "moves", "size", "sealed_at"
+        start, end, moves, *seal = (unknown(f"other.{each}") for each in names)
+        for edge in (None, end):
+            entry = ListEntry(start, edge, brokers, moves, *seal)
+            yield invariant.a_view_lists_what_the_log_has_listed, entry
         yield invariant.a_head_is_as_it_was_opened, start, brokers
         yield invariant.a_roll_names_the_primary, start, brokers[0]
+        yield invariant.a_sent_copy_was_written, start, end
+        yield invariant.a_replica_confirms_only_what_it_took, brokers[0], end
+        yield invariant.a_recovery_hears_only_what_was_taken, brokers[0], end
+        yield invariant.an_acknowledged_record_is_committed, end
+        yield invariant.a_recovered_end_is_committed_or_sealed, end
         yield invariant.a_fence_answers_the_end_of_a_closed_copy, brokers[0], end
-        yield invariant.a_seal_covers_all_that_can_be_acknowledged, unknown("other.length")
-        yield invariant.a_move_keeps_a_majority, brokers, moves if self.counts_moves else None
-        yield (invariant.only_an_opened_segment_is_deleted,)
+        yield invariant.a_seal_covers_all_that_can_be_committed, unknown("other.length")
+        yield invariant.a_healing_copy_is_whole, start, end
+        yield invariant.a_spare_keeps_its_copy_until_its_move, brokers[0], moves
+        yield (
+            invariant.a_move_lists_only_replicas_and_spares,
+            brokers,
+            moves if self.counts_moves else None,
+        )
+        yield invariant.an_order_to_clear_spares_listed_copies, brokers[0], moves
+        yield invariant.an_order_to_cut_names_the_edge, end
+        yield (invariant.only_a_covered_segment_is_deleted,)
         yield (invariant.only_expired_records_are_removed,)
 
 
 Step = Callable[[Scene], None]
+
+
+class AnySubset:
+    """An arbitrary subset of the given brokers. Each is decided only when it is first tested."""
+
+    def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
+        self.scene, self.name, self.among = scene, name, among
+
+    def __contains__(self, broker: Broker) -> bool:
+        if not any(broker is each for each in self.among):
+            return any(each in self for each in self.among if each == broker)
+        name = f"{self.name} {broker_number(broker)}"
+        return self.scene.draw.once(name, lambda _: self.scene.may(name))
+
+    def __iter__(self) -> Iterator[Broker]:
+        return (each for each in self.among if each in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
 
 
 def precondition_of(
@@ -455,29 +573,24 @@ def precondition_of(
 ) -> tuple[Any, ...]:
     """Return the invariant that a command in flight must satisfy, followed by its arguments."""
     if isinstance(command, commands.SealSegment):
-        return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
+        return invariant.a_seal_covers_all_that_can_be_committed, command.length
     if isinstance(command, commands.DeleteSegment):
-        return (invariant.only_an_opened_segment_is_deleted,)
+        return (invariant.only_a_covered_segment_is_deleted,)
     moves = command.moves if isinstance(command, commands.ReplaceSegmentReplicas) else None
-    return invariant.a_move_keeps_a_majority, broker_numbers(command.replica_set), moves
-
-
-@lru_cache(maxsize=1 << 8)
-def _cached_segment_facts(spelled: object) -> tuple[Formula, ...]:
-    """Return a segment's invariant formulas; `spelled` is (seq, *brokers), made hashable."""
-    seq, *brokers = _from_hashable(spelled)
-    return tuple(
-        formula for _, formula in invariant.segment_facts(lifetime_of(seq), tuple(brokers))
+    return (
+        invariant.a_move_lists_only_replicas_and_spares,
+        broker_numbers(command.replica_set),
+        moves,
     )
 
 
-def _any_segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Segment:
-    start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
-    if is_active:
-        return Segment(RANGE, replicas, start, opened_at=opened)
-    length, size = any_integer(f"{name}.length"), any_integer(f"{name}.bytes")
-    sealed, moves = any_integer(f"{name}.sealed_at"), any_integer(f"{name}.moves")
-    return MovedSegment(RANGE, replicas, start, State.SEALED, length, size, opened, sealed, moves)
+@lru_cache(maxsize=1 << 8)
+def _valid_lifetime(spelled: object) -> tuple[Lifetime, tuple[Formula, ...]]:
+    """Return a segment's `Lifetime` and invariant, for a hashable (id, replicas, *brokers)."""
+    segment_id, replicas, *brokers = _from_hashable(spelled)
+    it = lifetime_of(segment_id, replicas)
+    facts = invariant.segment_facts(it, (it.first_replicas[0], *brokers))
+    return it, tuple(formula for _, formula in facts)
 
 
 def _describe_picked_option(option: object) -> str:

@@ -6,16 +6,19 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, cast
 
+from malachi_model.checker.prove.durability.formulas import integer_if
 from malachi_model.checker.prove.durability.invariant import ListEntry
 from malachi_model.checker.prove.integers import NotSymbolicError, unknown
 from malachi_model.checker.prove.paths import active_draw
-from malachi_model.checker.prove.stand_ins import AnyRun, Blob, SymbolicLength
+from malachi_model.checker.prove.stand_ins import AnyRun, Blob, SymbolicLength, symbolic_len
+from malachi_model.checker.support.formulas import ascending, equal
 from malachi_model.reference import producing, store
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
-from malachi_model.spec.vocabulary import Broker, Count, Offset, Record, Segment, SegmentId
+from malachi_model.reference.store import Log
+from malachi_model.spec.vocabulary import Broker, Count, Offset, RangeId, Record, Segment, SegmentId
 
-_CACHE_IGNORES = ("hash", "id", "vars")  # they place keys, tell listings apart, and reach modules
+_CACHE_IGNORES = ("id", "vars")  # they tell listings apart, and reach modules
 
 
 class AnyBroker:
@@ -59,7 +62,25 @@ def entry_of(segment: Segment) -> ListEntry:
     """Convert a segment from a view into the `ListEntry` that the invariant's functions take."""
     edge = None if segment.length is None else segment.start_offset + segment.length
     moves = segment.moves if isinstance(segment, MovedSegment) else 0
-    return ListEntry(segment.start_offset, edge, broker_numbers(segment.replica_set), moves)
+    seal: Any = () if edge is None else (segment.byte_size, segment.sealed_at)
+    return ListEntry(segment.start_offset, edge, broker_numbers(segment.replica_set), moves, *seal)
+
+
+def end_of(log: Log) -> int:
+    """Return the offset after the last record of a log."""
+    return log.start + symbolic_len(log.records)
+
+
+NO_SEGMENT = unknown("no segment.seq")
+"""An integer below all segment ids: the newest segment of a view that lists none."""
+
+
+def newest_segment(metadata: Metadata) -> int:
+    """Return the highest segment id in the metadata of one range."""
+    found = NO_SEGMENT
+    for each in metadata.segments:
+        found = integer_if(ascending(found, each.seq), each.seq, found)
+    return found
 
 
 class AnyMetadata(Metadata):
@@ -78,7 +99,11 @@ class AnyMetadata(Metadata):
             return (other.topics, other.ranges) == (self.topics, self.ranges)
         pair = (self, other)  # kept, so that no other value gets one of these two identities
         name = f"equal {sorted(map(id, pair))}"
-        return active_draw().once(name, lambda draw: (draw.pick("equal", (False, True)), pair))[0]
+        draw = active_draw()
+        is_equal = draw.once(name, lambda _: (draw.pick("equal", (False, True)), pair))[0]
+        scene: Any = draw.made["scene"]
+        scene.assumed.append(not is_equal or equal(*map(newest_segment, pair)))
+        return is_equal
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
@@ -243,14 +268,16 @@ def symbolic_records() -> Iterator[None]:
 
 
 @contextmanager
-def symbolic_segment_ids() -> Iterator[None]:
-    """Within the block, hash segment ids by their range alone.
+def symbolic_ids() -> Iterator[None]:
+    """Within the block, give all ids of ranges and segments the same hash.
 
     A symbolic sequence number cannot be hashed, so maps then have to compare the ids instead.
     """
-    kind: Any = SegmentId
-    kind.__hash__ = lambda segment_id: hash(segment_id[0])
+    kinds: Any = RangeId, SegmentId
+    for kind in kinds:
+        kind.__hash__ = lambda _: 0
     try:
         yield
     finally:
-        del kind.__hash__
+        for kind in kinds:
+            del kind.__hash__

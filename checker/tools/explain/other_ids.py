@@ -314,7 +314,7 @@ def word_catalogue(kind: str, definitions: Callable[[], glossary.Definitions]) -
 @cache
 def proof_invariants() -> Mapping[str, Callable[..., object]]:
     """Return by name the invariants of the proof for the repaired protocol."""
-    from malachi_model.checker.prove.durability.invariant import PARTS  # noqa: PLC0415 - the solver is slow to import
+    from malachi_model.checker.prove.durability.proof import PARTS  # noqa: PLC0415 - the solver is slow to import
 
     return {each.__name__: each for each in PARTS}
 

@@ -28,7 +28,7 @@ from malachi_model.checker.observe.histories import anomalies
 from malachi_model.checker.observe.live.live_run import Generation
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
-from malachi_model.checker.prove.durability.invariant import PARTS
+from malachi_model.checker.prove.durability.proof import PARTS
 from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.spec_lookup import properties
