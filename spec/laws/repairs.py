@@ -356,6 +356,16 @@ def _lists_any(listing: Listing, start: Offset, end: Offset) -> bool:
     return any(max(start, low) < (end if high is None else min(end, high)) for low, high in spans)
 
 
+# All repairs together
+
+
+@after("a step of a repair")
+@everywhere
+def each_step_is_one_that_the_proof_allows(is_abstract_step: bool) -> bool:
+    """[REP-10] A command, a sweep, a new mark or a read is a step of the proof's abstract log."""
+    return is_abstract_step
+
+
 def _held_by_a_majority(ends: list[Offset]) -> Offset:
     return max(end for end in ends if 2 * sum(each >= end for each in ends) > len(ends))
 

@@ -159,6 +159,7 @@ TABLE = {
         [(1, 1, True), (1, 2, False)],
         [(1, 2, True), (1, 0, False)],
     ),
+    repairs.each_step_is_one_that_the_proof_allows: ([(True,)], [(False,)]),
     repairs.a_new_replica_knows_its_move: ([(1, 2)], [(1, 1)]),
     repairs.no_old_head_takes_a_batch_once_its_name_is_used_again: (
         [((A, B, C), BOTH), ((A, B), ONE)],

@@ -6,10 +6,11 @@ invariant. The invariant's clause names the repair that puts it in force.
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from functools import cache
-from typing import Any, NamedTuple, TypeVar, get_type_hints
+from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.holes import Cluster
+from malachi_model.checker.model.cluster.refinement import Judged, abstract_steps
 from malachi_model.checker.model.promises.facts import Checked
 from malachi_model.checker.model.promises.happenings import (
     Aimed,
@@ -56,7 +57,7 @@ Showing = TypeVar("Showing", bound=Callable[..., Cases])
 
 
 class Monitor(NamedTuple):
-    """Connects an invariant to a kind of internal event."""
+    """Connects an invariant to a kind of internal event, or to a union of kinds."""
 
     invariant: Judgement
     kind: type
@@ -98,7 +99,8 @@ def _monitors_by_event(names: frozenset[str]) -> dict[type, list[Monitor]]:
     found: dict[type, list[Monitor]] = {}
     for each in MONITORS:
         if each.invariant.__name__ in names:
-            found.setdefault(each.kind, []).append(each)
+            for kind in get_args(each.kind) or (each.kind,):
+                found.setdefault(kind, []).append(each)
     return found
 
 
@@ -479,6 +481,11 @@ def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
             if segment_id.range_id.topic == it.command.topic:
                 copies = cluster.copies(segment_id).items()
                 yield wipe.replicas, frozenset(each for each, log in copies if log.fenced)
+
+
+@monitor_for(laws.each_step_is_one_that_the_proof_allows, beside=REPAIRS, is_for_today=False)
+def _abstract_step_cases(it: Judged, cluster: Cluster) -> Cases:
+    return ((each,) for each in abstract_steps(it, cluster))
 
 
 def _listed_segments(view: View, range_id: RangeId) -> Listing:

@@ -306,6 +306,29 @@ SLIPS = {
         run("f1 produces p0", "f1 rolls", "f1 deletes r0.s0", "f1 finds what is older than 9"),
         "orphans",
     ),
+    "the sweep sees only the three newest segments": Slip(
+        laws.each_step_is_one_that_the_proof_allows,
+        run(
+            *(it for n in "pqrs" for it in (f"f1 produces {n}0", "f1 rolls")),
+            "f1 finds what is older than 9",
+        ),
+        changes={"orphans": lambda _, __, stored: tuple(sorted(stored)[:-3])},
+    ),
+    "a seal lies below what is committed": Slip(
+        laws.each_step_is_one_that_the_proof_allows,
+        run("f1 produces p0", "f1 rolls"),
+        changes={"fence": lambda fence, log: (fence(log)[0], log.start, 0)},
+    ),
+    "a mark lies above what is committed": Slip(
+        laws.each_step_is_one_that_the_proof_allows,
+        run("f1 produces p0"),
+        changes={"adopt_offsets": one_too_high},
+    ),
+    "a consumer is served above the mark": Slip(
+        laws.each_step_is_one_that_the_proof_allows,
+        run(*LAGGING, "the consumer reads through f1", **THREE),
+        changes={"read_consume": lambda _, *given: RAFT.read_consume(*given)},
+    ),
     "a head is swept": Slip(
         laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record,
         run("f1 produces p0", "f1 finds what is older than 9"),
