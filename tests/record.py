@@ -172,4 +172,6 @@ def main(limit: int | None = None) -> str | None:
 
 
 if __name__ == "__main__":
-    sys.exit(main(*map(int, sys.argv[1:2])))
+    if not re.fullmatch("[0-9]*", given := " ".join(sys.argv[1:])):
+        sys.exit(f"STATES is {given!r}: give a number of states, as in STATES=200000")
+    sys.exit(main(int(given) if given else None))
