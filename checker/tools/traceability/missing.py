@@ -55,17 +55,14 @@ def missing_rows_of_acts(root: Path) -> Iterator[str]:
 
 
 def missing_scopes() -> Iterator[str]:
-    """Yield a line for each kind of act and protocol for which `check` has no open scope."""
-    searched = {
-        (kind, bool(parse_name(scope.name).repairs))
-        for scope in SCOPES
-        if scope.level is Level.QUICK and (world := settings_named(scope.name)) and world.script
-        for kind in world.script.anytime
-    }
-    for kind in kinds_of_acts():
-        for is_repaired, name in ((False, "open-NAME"), (True, "open-NAME-repaired")):
-            if (kind, is_repaired) not in searched:
-                yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"
+    """Yield a line for each kind of act that no default scope names, or no repaired scope."""
+    default = (each for each in SCOPES if each.level is Level.QUICK)
+    repaired = (each for each in SCOPES if parse_name(each.name).repairs)
+    for name, scopes in (("open-NAME", default), ("open-NAME-repaired", repaired)):
+        worlds = (settings_named(each.name) for each in scopes)
+        named = {kind for it in worlds if it and it.script for kind in it.script.anytime}
+        for kind in (each for each in kinds_of_acts() if each not in named):
+            yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"
 
 
 def report_missing(root: Path = ROOT) -> Exit:
