@@ -12,9 +12,9 @@ from threading import Thread
 from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.tools.explorer.links import Link, checksum
-from malachi_model.checker.tools.explorer.screens import Screen, ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import Screen, ScreenRequest, handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
-from malachi_model.checker.tools.explorer.subjects import subject_of
+from malachi_model.checker.tools.explorer.subjects import open_subject
 from malachi_model.checker.tools.explorer.terminal import box_lines
 
 FILE = Path(__file__).parent.parent / "diagrams" / "explorer.png"
@@ -31,8 +31,8 @@ HEADER = 33
 
 def screen() -> Screen:
     """Return the explorer's screen that the picture shows."""
-    return screen_for(
-        ScreenRequest(str(Link(LESSON, beside=DEFECT, steps=subject_of(LESSON).recorded)))
+    return handle_request(
+        ScreenRequest(str(Link(LESSON, beside=DEFECT, steps=open_subject(LESSON).recorded)))
     )
 
 

@@ -89,7 +89,6 @@ def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]
 
 
 def _option_rows(context: click.Context) -> list[str]:
-    """Return the table rows of a command's options."""
     params = context.command.get_params(context)
     return [row for each in params for row in _option_row(each, context)]
 

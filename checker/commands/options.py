@@ -169,8 +169,7 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add `--repaired` and `--repairs` to a command, which receives the names as `repairs`."""
 
     @wraps(command)
-    def with_repairs(*, is_repaired: bool, repairs: str | None, **given: Any) -> Any:  # noqa: ANN401 - of any command
-        """Call the command with the names of the requested repairs."""
+    def call_with_repairs(*, is_repaired: bool, repairs: str | None, **given: Any) -> Any:  # noqa: ANN401 - of any command
         return command(repairs=repairs_named(repairs, is_repaired=is_repaired), **given)
 
     some_help = (
@@ -180,7 +179,7 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
     some = click.option("--repairs", metavar="NAME,...", help=some_help)
     every_help = "Use the repaired protocol, not the documented one."
     every = click.option("--repaired", "is_repaired", is_flag=True, help=every_help)
-    return every(some(with_repairs))
+    return every(some(call_with_repairs))
 
 
 def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.checker.model.calls.wire_values import as_transmitted
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding
-from malachi_model.checker.model.findings.freedoms import alternative_sets, combine
+from malachi_model.checker.model.findings.freedoms import alternative_sets, compose_rules
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -361,7 +361,7 @@ def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
 
     `chosen` holds the choices, which Malachi's document leaves open.
     """
-    return RemediedCall((), operations.operation_with(op, combine(chosen)))
+    return RemediedCall((), operations.operation_with(op, compose_rules(chosen)))
 
 
 def may_mislead_view(exchange: environment.RoundTrip) -> bool:

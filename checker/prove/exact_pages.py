@@ -56,7 +56,7 @@ from malachi_model.checker.prove.readers import (
     any_range,
     any_range_with_loss,
     any_reader,
-    at,
+    cursor_pair,
     describe_answer,
     lazy_answer_text,
     reader_of,
@@ -124,7 +124,7 @@ def read_obligation(rules: Rules, segments: int) -> Obligation:
         reader = any_reader(draw, segments, UNTROUBLED, is_child=False)
         offset, budget = Offset(draw.integer("at")), Count(draw.integer("budget"))
         reply = rules.read(reader.front, RANGE, offset, budget, reader.store.read)
-        before = reader.shown(asked=lambda: f"{budget} records from {offset}")
+        before = reader.lazy_texts(asked=lambda: f"{budget} records from {offset}")
         claims = [claim(reading.an_empty_budget_is_refused, budget, reply)]
         if isinstance(reply, Records | Eof):
             records = reply.records if isinstance(reply, Records) else ()
@@ -142,7 +142,7 @@ def _no_record_skipped_claim(
     behind = Offset((records[-1].offset or 0) + 1) if records else None
     place = any_position(draw, reader.sources)
     came = tuple(records_at(records, place))
-    each = reader.page_read(START, Count(1), Page((), START)).passed(place)
+    each = reader.page_read(START, Count(1), Page((), START)).describe_position(place)
     return claim(reading.a_read_steps_over_no_stored_record, offset, behind, came, each)
 
 
@@ -164,7 +164,7 @@ def consume_obligation(
         budget = Count(draw.integer("budget"))
         front = reader.front
         answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
-        before = reader.shown(asked=lambda: f"{budget} records from {at(cursor)}")
+        before = reader.lazy_texts(asked=lambda: f"{budget} records from {cursor_pair(cursor)}")
         budget_claim = claim(reading.an_empty_budget_is_refused, budget, answer)
         failure_claim = claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
         claims = [budget_claim, failure_claim, *primary_read_claims(reader)]
@@ -183,8 +183,9 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
         front = replace(reader.front, unrecovered=frozenset({reader.range_id}))
         cursor, budget = any_cursor(draw, 1), Count(draw.integer("budget"))
         answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
-        before = reader.shown(
-            asked=lambda: f"{budget} records from {at(cursor)}", recovery=lambda: "is waited for"
+        before = reader.lazy_texts(
+            asked=lambda: f"{budget} records from {cursor_pair(cursor)}",
+            recovery=lambda: "is waited for",
         )
         law = reading.a_range_whose_end_is_unknown_serves_no_page
         seen = seen_by(front, reader.range_id)
@@ -200,13 +201,13 @@ def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Cla
     yield claim(reading.a_page_stands_in_order, asked.record_groups())
     if reader.is_level:
         seen = seen_by(reader.front, reader.range_id)
-        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
+        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.passage(), seen)
     yield from position_claims(asked, any_position(draw, reader.sources))
 
 
 def whole_page_claims(asked: PageRead) -> Iterator[Claim]:
     """Yield the invariants to prove about a page of records that concern no single record."""
-    whole = asked.whole()
+    whole = asked.passage()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
     yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
     yield claim(reading.a_page_keeps_within_its_budget, whole)
@@ -245,7 +246,7 @@ def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
         answer = rules.stream_history(
             reader.front, reader.range_id, cursor, budget, reader.store.read
         )
-        before = reader.shown(asked=lambda: f"{budget} records from {cursor}")
+        before = reader.lazy_texts(asked=lambda: f"{budget} records from {cursor}")
         claims: list[Claim] = []
         if isinstance(answer, HistoryPage):
             advances = claim(reading.a_page_of_a_history_is_further_on, cursor, answer)
@@ -266,7 +267,7 @@ def history_obligation(*, is_child: bool) -> Obligation:
         for source in reader.sources:
             draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
         answer = machine.read_history(reader.front, reader.range_id, reader.store.read)
-        before = reader.shown()
+        before = reader.lazy_texts()
         claims: list[Claim] = []
         if isinstance(answer, Records):
             page = HistoryPage(answer.records, DONE)
@@ -282,10 +283,10 @@ def _history_claim(
     """Return the claim that, at an arbitrary position, a history page holds what is listed."""
     place = any_position(draw, reader.sources)
     came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
-    begun, ended = at(cursor, reader.sources), at(page.cursor, reader.sources)
+    begun, ended = cursor_pair(cursor, reader.sources), cursor_pair(page.cursor, reader.sources)
     stretch: tuple[Passed, ...] = ()
     if place.is_a_record and begun <= (place.source, place.offset) < ended:
-        each = reader.page_read(START, Count(1), Page((), START)).passed(place)
+        each = reader.page_read(START, Count(1), Page((), START)).describe_position(place)
         stretch = (replace(each, is_stored=each.is_stored and each.is_known),)
     return claim(reading.a_history_holds_what_is_listed, (came,), stretch)
 
@@ -381,8 +382,9 @@ def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
         place = any_position(draw, sources, within=stands_in) if look is PageAspect.PLACE else None
         sofar = _any_partial_page(draw, reader, stands_in, place, look)
         answer, is_over = _run_iteration(reader, sofar)
-        before = reader.shown(
-            asked=lambda: f"{sofar.budget} records from {at(sofar.cursor)}", page=sofar.in_words
+        before = reader.lazy_texts(
+            asked=lambda: f"{sofar.budget} records from {cursor_pair(sofar.cursor)}",
+            page=sofar.in_words,
         )
         claims = tuple(_iteration_claims(reader, sofar, place, answer, is_over=is_over))
         yield ProofStep("a turn of a page", before, before | lazy_answer_text(answer), claims)
@@ -396,7 +398,7 @@ def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, b
     Return the page or the error, and whether that is the call's final result.
     """
     try:
-        with one_iteration(sofar.page if sofar.has_begun else None):
+        with patched_for_one_iteration(sofar.page if sofar.has_begun else None):
             answer = machine.read_consume(
                 reader.front, reader.range_id, sofar.cursor, sofar.budget, reader.store.read
             )
@@ -406,7 +408,7 @@ def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, b
 
 
 @contextmanager
-def one_iteration(page: Page | None) -> Iterator[None]:
+def patched_for_one_iteration(page: Page | None) -> Iterator[None]:
     """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
     names = vars(machine)
     own: dict[str, Callable[..., object]] = {
@@ -470,20 +472,20 @@ def _iteration_claims(
         return
     stood, added = cursor_of(sofar.page.cursor), answer.skips[len(sofar.page.skips) :]
     yield from whole_page_claims(asked)
-    yield claim(reading.a_skip_covers_nothing_that_is_stored, asked.whole())
+    yield claim(reading.a_skip_covers_nothing_that_is_stored, asked.passage())
     yield claim(
-        reading.a_turn_adds_only_of_its_source, asked.whole(), stood, asked.record_groups(), added
+        reading.a_turn_adds_only_of_its_source, asked.passage(), stood, asked.record_groups(), added
     )
     yield claim(reading.a_turn_stays_in_its_source_or_begins_the_next, stood, answer)
     if is_over and reader.is_level:
         seen = seen_by(reader.front, reader.range_id)
-        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
+        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.passage(), seen)
 
 
 def _any_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[AnyRange, ...]:
-    """Return the symbolic ranges of a page; its cursor is in the one at index `stands_in`.
+    """Return a page's symbolic ranges; `stands_in` is the index of the one with the cursor.
 
     The range that the page's cursor is in has segments. With `is_child` there is a second range,
     its ancestor or its child, which has none.
@@ -522,7 +524,7 @@ def _any_partial_page(
 
 
 def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
-    """Return an arbitrary last skip (a reported gap in the offsets) of a partly filled page.
+    """Return an arbitrary last skip (a reported gap) of a partial page at the cursor `stands`.
 
     The next skip must come after it.
     """
@@ -545,7 +547,7 @@ def _content_at(
     That is the record stored there, or a skip (a reported gap) that covers the offset. It is
     nothing if the page has not passed the offset.
     """
-    if not passed.is_between(place):
+    if not passed.covers(place):
         return (), ()
     held = place.held
     is_stored = held is not None and held.is_listed

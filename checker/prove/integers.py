@@ -360,7 +360,7 @@ class KnownBounds:
     most: dict[Parts, int] = field(default_factory=dict)
     other: set[tuple[Parts, int]] = field(default_factory=set)
 
-    def verdict(self, atom: Atom) -> bool | None:
+    def decide_from_bounds(self, atom: Atom) -> bool | None:
         """Return whether a constraint holds, or None if these facts do not decide it."""
         least, most = self.least.get(atom.parts), self.most.get(atom.parts)
         if atom.kind == "<=":

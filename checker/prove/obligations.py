@@ -136,7 +136,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 
     def grow_any_listing(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
-        before = drawer.control()
+        before = drawer.any_control_plane()
         entries = start_states.listed_segments(before)
         grown = _any_grown_view(draw, entries, drawer.segments)
         if grown is None:
@@ -145,7 +145,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
         what = draw.pick("what it does not touch", ("frontend", "message", "read", "copies"))
         parts: dict[str, Hashable] = {"control": before}
         if what == "frontend":
-            front = drawer.front("f2", entries, floors=False)
+            front = drawer.any_frontend("f2", entries, floors=False)
             parts["f2"] = front
             claims = list(frontend_claims(front, after))
         elif not entries:
@@ -169,9 +169,9 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 def _copies_claims(
     draw: Draw, drawer: start_states.StateDrawer, entries: start_states.Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
-    """Draw any segment's copies; return their name, the copies, and the claim on their start."""
+    """Choose any segment's symbolic copies; return their name, them, and a claim on their start."""
     seq = draw.pick("the copies are of", range(len(entries)))
-    copies = drawer.copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
+    copies = drawer.any_copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
     stored = None if copies is None else stored_in(copies)
     law = supporting.a_copy_begins_where_its_segment_is_listed
     return f"s{seq}", copies, [claim(law, segment_of(seq), stored, after)]
@@ -212,12 +212,12 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
 
     def install_with_any_journal(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
-        view = drawer.control()
+        view = drawer.any_control_plane()
         entries = start_states.listed_segments(view)
         count = draw.pick("the journal holds", (1, 2))
         commands = tuple(_any_command(draw, f"command {n}", entries) for n in range(count))
         read = drawer.earlier_view("f1.read", entries)
-        front = replace(drawer.front("f1", entries, floors=False), journal=commands)
+        front = replace(drawer.any_frontend("f1", entries, floors=False), journal=commands)
         before: dict[str, Hashable] = {"control": view, "f1": front, "f1.read": Reading(0, read)}
         calls = Recorder(rules)
         after = calls.install(front, read)
@@ -246,7 +246,7 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
 
     def claim_no_overlap(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
-        view = drawer.control()
+        view = drawer.any_control_plane()
         entries, listed = start_states.listed_segments(view), topic_listing(view)
         if not entries:
             return
@@ -254,9 +254,9 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
         one_at = draw.pick("one batch is in", places)
         other_at = draw.pick("the other is in", [None, *(each for each in places if each > one_at)])
         parts: dict[str, Hashable] = {"control": view}
-        batches = [_any_acknowledged(drawer, "f1.1", entries, one_at, parts)]
+        batches = [_add_acknowledged_batch(drawer, "f1.1", entries, one_at, parts)]
         if other_at is not None:
-            batches.append(_any_acknowledged(drawer, "f2.1", entries, other_at, parts))
+            batches.append(_add_acknowledged_batch(drawer, "f2.1", entries, other_at, parts))
         law = producing.acknowledged_records_lie_below_the_edge
         claims = [claim(law, listed, batch) for batch in batches]
         if other_at is not None:
@@ -266,7 +266,7 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
     return claim_no_overlap
 
 
-def _any_acknowledged(
+def _add_acknowledged_batch(
     drawer: start_states.StateDrawer,
     name: str,
     entries: start_states.Entries,
@@ -276,15 +276,15 @@ def _any_acknowledged(
     """Return a symbolic acknowledged batch, and add it and its segment's copies to `parts`."""
     draw, start = drawer.draw, entries[place].start_offset
     listed = topic_listing(start_states.view_with_segments(entries))
-    copies = drawer.copies(f"{name} in s{place}", start, start_states.FORMS)
+    copies = drawer.any_copies(f"{name} in s{place}", start, start_states.FORMS)
     stored: Stored | None = None if copies is None else stored_in(copies)
-    batch = drawer.acknowledged(name, segment_of(place), start)
+    batch = drawer.any_acked_batch(name, segment_of(place), start)
     parts |= {f"s{place}": copies, name: batch}
     length = rolling.a_sealed_length_is_what_closing_answered
     lies = supporting.an_answered_batch_lies_in_every_copy_that_counts
-    if drawer.keeps(length):
+    if drawer.assumes(length):
         draw.assume(lambda: length(listed, segment_of(place), stored))
-    if drawer.keeps(lies):
+    if drawer.assumes(lies):
         draw.assume(lambda: lies(batch, stored))
     return batch
 
@@ -297,8 +297,8 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
 
     def send_fences_at_any_time(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
-        entries = start_states.listed_segments(drawer.control())
-        front = drawer.front("f1", entries, floors=False)
+        entries = start_states.listed_segments(drawer.any_control_plane())
+        front = drawer.any_frontend("f1", entries, floors=False)
         now, window = Millis(draw.integer("now")), Millis(draw.integer("window"))
         calls = Recorder(rules)
         after, sent = calls.fences_to_send(front, now, window)

@@ -281,7 +281,7 @@ class Explorer(Draw):
 
     def decide(self, atom: Atom) -> bool:
         """Return whether a constraint holds on this path, branching if both are feasible."""
-        plain = self._facts.verdict(atom)
+        plain = self._facts.decide_from_bounds(atom)
         if plain is not None:
             return plain
         if not self._is_replaying():

@@ -36,7 +36,7 @@ from malachi_model.checker.prove.proving import (
     StepCounterexample,
     prove_obligation,
     replay_refuted,
-    violated_in,
+    violated_invariants,
 )
 from malachi_model.checker.prove.readers import LazyText
 from malachi_model.checker.prove.refuting import rules_of
@@ -79,7 +79,7 @@ class ProofSetup:
             return rules_of(defect)
         return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
 
-    def is_about(self, law: str) -> bool:
+    def is_wanted(self, law: str) -> bool:
         """Return whether the named invariant is to be proved."""
         return law not in self.without and (self.laws is None or law in self.laws)
 
@@ -89,7 +89,7 @@ class ProofSetup:
         return {**asdict(self), "laws": laws, "without": sorted(self.without)}
 
 
-def settings_from(given: Mapping[str, Any]) -> ProofSetup:
+def parse_proof_setup(given: Mapping[str, Any]) -> ProofSetup:
     """Restore proof settings from the dict that `ProofSetup.as_plain` returns."""
     laws = None if given["laws"] is None else frozenset(given["laws"])
     repairs = None if given["repairs"] is None else tuple(given["repairs"])
@@ -103,11 +103,11 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Pl
     if asked.repairs is not None:
         return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
     stage = obligations(rules, asked.segments, asked.without)[name]
-    return result_json(stage, prove_obligation(name, stage, asked.is_about, asked.timeout, hear))
+    return result_json(stage, prove_obligation(name, stage, asked.is_wanted, asked.timeout, hear))
 
 
 def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
-    """Convert a result to a dict for JSON, replaying its counterexamples on `stage`."""
+    """Convert a result to a dict for JSON; replay its counterexamples on the obligation `stage`."""
     return {
         "step": worked.name,
         "shapes": worked.shapes,
@@ -142,7 +142,7 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str
     taken = replay_refuted(stage, refuted, law)
     with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
         before, after = brief_state(taken.before), brief_state(taken.after)
-        excluded_by = violated_in(taken.before)
+        excluded_by = violated_invariants(taken.before)
     changes = [
         f"{each.path.strip('[]')}: {words(each.before)} -> {words(each.after)}"
         for each in differences(before, after)
@@ -315,7 +315,7 @@ def main() -> None:
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     given = json.loads(sys.argv[1])
-    asked = settings_from(given["asked"])
+    asked = parse_proof_setup(given["asked"])
     proofs = Proofs(asked, asked.rules(given["defect"]))
     for name in map(str.strip, sys.stdin):
         result, reason = proofs.prove_and_cache(name)
@@ -339,7 +339,7 @@ class Proofs:
         except UnknownValueError as error:
             self._reason = str(error)
 
-    def kept(self, name: str) -> Plain | None:
+    def cached_result(self, name: str) -> Plain | None:
         """Return the stored result of an obligation, or None."""
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 

@@ -179,7 +179,7 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
     yield from _message_claims(after)
 
 
-def claims_of(parts: Parts) -> Iterator[Claim]:
+def all_state_claims(parts: Parts) -> Iterator[Claim]:
     """Yield all state invariants that apply to a whole or partial state, as claims to prove."""
     listed = topic_listing(cast("View", parts["control"]))
     for law in LISTING_LAWS:
@@ -195,14 +195,14 @@ def claims_of(parts: Parts) -> Iterator[Claim]:
 
 def holds_in_state(law: str, parts: Parts) -> bool:
     """Return whether the named state invariant holds in a whole or partial state."""
-    return all(each.holds() for each in claims_of(parts) if each.law == law)
+    return all(each.holds() for each in all_state_claims(parts) if each.law == law)
 
 
-def violated_in(parts: Parts) -> tuple[str, ...]:
+def violated_invariants(parts: Parts) -> tuple[str, ...]:
     """Return the names of the invariants that a whole or partial state violates."""
     if "control" not in parts:
         return ()
-    return tuple(sorted({each.law for each in claims_of(parts) if not each.holds()}))
+    return tuple(sorted({each.law for each in all_state_claims(parts) if not each.holds()}))
 
 
 def _deferred_step_check(
@@ -257,7 +257,7 @@ def view_subset_claim(view: View, listed: Listing) -> Claim:
 
 
 def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Claim]:
-    """Yield the claims about the start, sealed length and latches of segment `place`'s copies."""
+    """Yield the claims about the copies of segment number `place`: start, length and fences."""
     stored, segment_id = stored_in(copies), segment_of(place)
     yield claim(supporting.a_copy_begins_where_its_segment_is_listed, segment_id, stored, listed)
     yield claim(rolling.a_sealed_length_is_what_closing_answered, listed, segment_id, stored)
@@ -425,7 +425,7 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
             return
         taken, size = step, ByteSize(0)
         if step.rule_name in {"plan", "open", "open unheard"}:
-            batch = state.cast.run("batch")
+            batch = state.cast.any_records("batch")
             taken, size = start_states.step_with_records(step, (batch,)), encoded_size(batch)
         before = dict(state.parts)
         for outcome in taken.rule(*(before[part] for part in step.reads)):
@@ -451,11 +451,11 @@ def _state_after(before: Parts, step: Step, outcome: Outcome) -> Parts:
 def prove_obligation(
     name: str,
     stage: Obligation,
-    is_about: Callable[[str], bool] = lambda _law: True,
+    is_wanted: Callable[[str], bool] = lambda _law: True,
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> ObligationResult:
-    """Check the invariants that `is_about` selects by name on all paths of obligation `stage`."""
+    """Check the invariants that `is_wanted` selects by name on all paths of obligation `stage`."""
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
@@ -469,7 +469,7 @@ def prove_obligation(
                 is_taken = is_taken or bool(path.outcome)
                 shapes.add(frozenset(path.picks.items()))
                 for claim in (each for taken in path.outcome for each in taken.claims):
-                    if is_about(claim.law):
+                    if is_wanted(claim.law):
                         judged = worked.laws.setdefault(claim.law, Attempt(claim.law, claim.clause))
                         _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:

@@ -83,7 +83,7 @@ class StoredSegment:
         """The number of records below the segment's sealed end."""
         return sum(each.count for each in self.stretches)
 
-    def in_store(self) -> Iterator[RecordGroup]:
+    def stored_groups(self) -> Iterator[RecordGroup]:
         """Yield the groups of consecutive records in the store, also those above the sealed end."""
         yield from self.stretches
         if self.segment.state is State.SEALED:
@@ -154,7 +154,7 @@ class SymbolicStore:
             most = at_most if kind == "limits" else at_most - 1
             self.draw.assume(lambda: left <= most)
         records: list[Record] = []
-        for stretch in held.in_store():
+        for stretch in held.stored_groups():
             first = max(stretch.first, offset)
             count = min(stretch.first + stretch.count - first, left)
             if count > 0:
@@ -297,7 +297,7 @@ class PageRead:
     budget: Count
     page: Page
 
-    def whole(self) -> Passage:
+    def passage(self) -> Passage:
         """Return the page as an argument for the invariants that concern no single offset."""
         names = tuple(source.range_id for source in self.sources)
         return Passage(names, self.cursor, self.budget, self.page, ())
@@ -305,9 +305,9 @@ class PageRead:
     def passage_at(self, place: StreamPosition) -> Passage:
         """Return the page as an argument for invariants, with only its records at `place`."""
         page = replace(self.page, records=tuple(records_at(self.page.records, place)))
-        is_passed = place.is_a_record and self.is_between(place)
-        passed = (self.passed(place),) if is_passed else ()
-        return replace(self.whole(), page=page, passed=passed)
+        is_passed = place.is_a_record and self.covers(place)
+        passed = (self.describe_position(place),) if is_passed else ()
+        return replace(self.passage(), page=page, passed=passed)
 
     def record_groups(self) -> tuple[tuple[int, int, int], ...]:
         """Return each group of consecutive records as (range index, first offset, length)."""
@@ -319,15 +319,15 @@ class PageRead:
             if piece.value.startswith(name.encode())
         )
 
-    def is_between(self, place: StreamPosition) -> bool:
+    def covers(self, place: StreamPosition) -> bool:
         """Return whether the page covers a position: it lies between the old and new cursors.
 
         The request's cursor is included, and the cursor that the page returns is not.
         """
-        begun, ended = at(self.cursor), at(self.page.cursor, self.sources)
+        begun, ended = cursor_pair(self.cursor), cursor_pair(self.page.cursor, self.sources)
         return bool(begun <= (place.source, place.offset) < ended)
 
-    def passed(self, place: StreamPosition) -> Passed:
+    def describe_position(self, place: StreamPosition) -> Passed:
         """Describe a position for the invariants: its record, and whether that is still stored."""
         held = place.held
         record = Record(None, b"", offset=place.offset)
@@ -351,10 +351,12 @@ class PageRead:
         Only positions below the frontend's offset counter count.
         """
         is_stored = place.held is not None and place.held.is_listed
-        return not is_stored and self.is_known(place) and self.is_between(place)
+        return not is_stored and self.is_known(place) and self.covers(place)
 
 
-def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[AnyRange] = ()) -> tuple[int, int]:
+def cursor_pair(
+    cursor: ConsumeCursor | HistoryCursor, sources: Sequence[AnyRange] = ()
+) -> tuple[int, int]:
     """Convert a cursor to a pair: the index of its range in `sources`, and its offset.
 
     The cursor `DONE` comes after the last range.
@@ -411,8 +413,8 @@ class AnyReader:
         """Bundle a page with its request and this reader's ranges, to check invariants on it."""
         return PageRead(self.front, self.sources, cursor, budget, page)
 
-    def shown(self, **others: Callable[[], str]) -> dict[str, LazyText]:
-        """Return lazy texts of the ranges, counters, store fault and `others`, by name."""
+    def lazy_texts(self, **others: Callable[[], str]) -> dict[str, LazyText]:
+        """Return lazy descriptions of the ranges, counters, store fault and `others`, by name."""
         told = {f"r{each.range_id.seq}": _lazy_range_text(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())

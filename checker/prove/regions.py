@@ -41,7 +41,7 @@ class Regions:
         """The number of calls to the solver."""
         return self._solver.calls
 
-    def narrowed(self, region: int, atom: Atom) -> int:
+    def narrow(self, region: int, atom: Atom) -> int:
         """Return the subset of a region (values of the unknowns) that satisfies a constraint.
 
         That may be the whole region, or `NOWHERE` if it is empty.
@@ -62,7 +62,7 @@ class Regions:
         if found is None:
             found = pair[0]
             for atom in self.atoms[pair[1]]:
-                found = self.narrowed(found, atom) if found != NOWHERE else found
+                found = self.narrow(found, atom) if found != NOWHERE else found
             self._met[pair] = found
         return found
 
@@ -205,7 +205,7 @@ class PathFinder:
     def decide(self, atom: Atom) -> bool:
         """Return whether a constraint holds on this path, branching if both are feasible."""
         region = self._regions[self._place]
-        holds = self.regions.narrowed(region, atom)
+        holds = self.regions.narrow(region, atom)
         if holds == region:
             return True
         if holds == NOWHERE:
@@ -215,7 +215,7 @@ class PathFinder:
         is_taken = self._turns[self._place]
         self._place += 1
         del self._regions[self._place :]
-        self._regions.append(holds if is_taken else self.regions.narrowed(region, atom.negated))
+        self._regions.append(holds if is_taken else self.regions.narrow(region, atom.negated))
         return is_taken
 
     def quotient(self, number: Number, _divisor: int) -> Number:

@@ -49,54 +49,54 @@ class LazyMap(Generic[Key, Value]):
         self.key = key
         self.make = make
 
-    def _map(self) -> Map[Key, Value]:
+    def _materialised(self) -> Map[Key, Value]:
         value = active_draw().once(self.name, self.make)
         return Map() if value is None else Map({self.key: value})
 
     def get(self, key: Key, default: Value | None = None) -> Value | None:
         """Return the value of a key, or `default`."""
-        return self._map().get(key, default)
+        return self._materialised().get(key, default)
 
     def __getitem__(self, key: Key) -> Value:
-        return self._map()[key]
+        return self._materialised()[key]
 
     def __contains__(self, key: Key) -> bool:
-        return key in self._map()
+        return key in self._materialised()
 
     def __iter__(self) -> Iterator[Key]:
-        return iter(self._map())
+        return iter(self._materialised())
 
     def __len__(self) -> int:
-        return len(self._map())
+        return len(self._materialised())
 
     def items(self) -> Iterator[tuple[Key, Value]]:
         """Return an iterator over the entries."""
-        return iter(self._map().items())
+        return iter(self._materialised().items())
 
     def values(self) -> Iterator[Value]:
         """Return an iterator over the values."""
-        return iter(self._map().values())
+        return iter(self._materialised().values())
 
     def set(self, key: Key, value: Value) -> Map[Key, Value]:
         """Return a copy of the map in which `key` has this value.
 
         If `key` is the map's only possible key, the old lazy entry is not evaluated.
         """
-        return Map({key: value}) if key == self.key else self._map().set(key, value)
+        return Map({key: value}) if key == self.key else self._materialised().set(key, value)
 
     def delete(self, key: Key) -> Map[Key, Value]:
         """Return a map without the key."""
-        return self._map().delete(key)
+        return self._materialised().delete(key)
 
     def update(self, entries: Mapping[Key, Value]) -> object:
         """Return a map with these entries set, or this lazy map if there are no entries."""
-        return self._map().update(entries) if entries else self
+        return self._materialised().update(entries) if entries else self
 
     def __eq__(self, other: object) -> bool:
         if self is other:
             return True
-        theirs = other._map() if isinstance(other, LazyMap) else other
-        return self._map() == theirs
+        theirs = other._materialised() if isinstance(other, LazyMap) else other
+        return self._materialised() == theirs
 
     def __hash__(self) -> int:
         raise TypeError("a lazy symbolic value cannot be hashed")
@@ -231,7 +231,7 @@ class LazySeen:
         self.front = front
         self.changes = changes or {}
 
-    def but(self, **changes: object) -> "LazySeen":
+    def copy_with(self, **changes: object) -> "LazySeen":
         """Return a copy with some fields replaced, without evaluating any lazy field."""
         return LazySeen(self.front, {**self.changes, **changes})
 
@@ -332,16 +332,18 @@ def cached_listing(view: View, _topic: object = TOPIC) -> Listing:
 
 def lazy_replace(some: object, **changes: object) -> object:
     """Copy a dataclass with some fields replaced, without evaluating those of a `LazySeen`."""
-    return some.but(**changes) if type(some) is LazySeen else replace(cast("Any", some), **changes)
+    if type(some) is LazySeen:
+        return some.copy_with(**changes)
+    return replace(cast("Any", some), **changes)
 
 
-def seen_lazily(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
+def lazy_seen_by(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
     """Return what a frontend knows about the proof's single range, with lazy fields."""
     return LazySeen(front)
 
 
 INSTEAD: dict[object, object] = {
-    seen_by: seen_lazily,
+    seen_by: lazy_seen_by,
     segments_in: cached_listing,
     listing_in: cached_listing,
 }

@@ -125,15 +125,15 @@ class StateDrawer:
     without: frozenset[str] = frozenset()
     """The names of the invariants that the state need not satisfy: see `TAKEN_OUT`."""
 
-    def keeps(self, law: Judgement) -> bool:
+    def assumes(self, law: Judgement) -> bool:
         """Return whether the generated state must satisfy this invariant."""
         return law.__name__ not in self.without
 
-    def offset(self, name: str, known: Offset, law: Judgement) -> Offset:
+    def known_or_any_offset(self, name: str, known: Offset, law: Judgement) -> Offset:
         """Return the offset `known` if the proof assumes the invariant `law`, else any offset."""
-        return known if self.keeps(law) else Offset(active_draw().integer(name))
+        return known if self.assumes(law) else Offset(active_draw().integer(name))
 
-    def control(self) -> View:
+    def any_control_plane(self) -> View:
         """Return an arbitrary control plane in which only the last segment may be unsealed."""
         shapes = [(0, False)]
         shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
@@ -146,14 +146,14 @@ class StateDrawer:
             if entry.length is not None:
                 edge = Offset(start + entry.length)
                 law = ranges.the_segments_of_a_range_tile_its_offsets
-                start = self.offset(f"s{seq + 1}.start", edge, law)
+                start = self.known_or_any_offset(f"s{seq + 1}.start", edge, law)
         return view_with_segments(entries)
 
     def _any_segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
         name, opened = f"s{seq}", Segment(RANGE, first_replicas(seq), start, opened_at=Millis(0))
         if is_open:
             return opened
-        least = 0 if self.keeps(supporting.no_segment_ends_before_it_begins) else None
+        least = 0 if self.assumes(supporting.no_segment_ends_before_it_begins) else None
         return replace(
             opened,
             replica_set=lazy_tuple(f"{name} has failed over", sealed_replica_sets(seq)),
@@ -176,7 +176,7 @@ class StateDrawer:
                 was_open = (True, False) if entry.state is State.SEALED else (True,)
                 shapes += [(count, is_open) for is_open in was_open]
             count, is_open = draw.pick(f"{name} lists", shapes)
-            held = [self._as_seen(name, seq, entry) for seq, entry in enumerate(entries[:count])]
+            held = [self._as_viewed(name, seq, entry) for seq, entry in enumerate(entries[:count])]
             if is_open and held[-1].state is State.SEALED:
                 last = held[-1]
                 held[-1] = Segment(
@@ -186,20 +186,21 @@ class StateDrawer:
 
         return replace(view, vnodes=lazy_map(f"{name}.view", DEFAULT_VNODE, make))
 
-    def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
+    def _as_viewed(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
 
         Its length is arbitrary if the proof does not assume that views agree with the control
         plane.
         """
-        if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
+        law = supporting.a_view_lists_what_the_control_plane_does
+        if entry.length is None or self.assumes(law):
             return entry
         return replace(entry, length=Count(active_draw().integer(f"{name} lists s{seq}.length", 0)))
 
-    def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """Return a symbolic frontend that knows only `entries`; see `_FrontendFields.floors`.
+    def any_frontend(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
+        """Return a symbolic frontend; with `floors`, its next segment number is concrete.
 
-        It has the correct start offset for each.
+        It knows only the segments in `entries`, and has the correct start offset for each.
         """
         view = self.earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
@@ -210,16 +211,16 @@ class StateDrawer:
         return replace(
             front,
             options=replace(front.options, segment_max_bytes=limit),
-            offsets=lazy_map(f"{name}.offsets", RANGE, memory.counter),
-            sequences=lazy_map(f"{name}.sequences", RANGE, memory.sequence),
-            heads=lazy_map(f"{name}.heads", RANGE, memory.head),
+            offsets=lazy_map(f"{name}.offsets", RANGE, memory.any_counter),
+            sequences=lazy_map(f"{name}.sequences", RANGE, memory.any_sequence),
+            heads=lazy_map(f"{name}.heads", RANGE, memory.any_head),
             rolling=lazy_map(f"{name}.rolling", RANGE, memory.pending_roll),
             fencing=lazy_map(f"{name}.fencing", RANGE, memory.awaited_fence),
             unrecovered=waits,
             guessed=guesses,
         )
 
-    def copies(
+    def any_copies(
         self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
     ) -> Copies | None:
         """Return a segment's symbolic copies in one of `forms` (see `FORMS`), or None."""
@@ -228,27 +229,27 @@ class StateDrawer:
             return None
         primary, majority = form
         law = supporting.a_copy_begins_where_its_segment_is_listed
-        begin = self.offset(f"{name} begins", start, law)
+        begin = self.known_or_any_offset(f"{name} begins", start, law)
         of_primary = self._any_log(f"{name}.primary", begin, is_closed=primary)
         return Copies(of_primary, self._any_log(f"{name}.majority", begin, is_closed=majority))
 
     def _any_log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
-        run = self.run(name, 0)
+        run = self.any_records(name, 0)
         log = Log(start, (run,))
         if not is_closed:
             return log
         size = ByteSize(self.draw.integer(f"{name}.closed.bytes"))
         law = supporting.a_latch_names_the_end_of_its_log
-        end = self.offset(f"{name}.closed", Offset(start + run.count), law)
+        end = self.known_or_any_offset(f"{name}.closed", Offset(start + run.count), law)
         return replace(log, latch=Latch(end, size))
 
-    def run(self, name: str, at_least: int = 1) -> AnyRun:
+    def any_records(self, name: str, at_least: int = 1) -> AnyRun:
         """Return an `AnyRun`: one value for `at_least` or more records, of any byte size."""
         return any_run(self.draw, name, at_least)
 
-    def dispatch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
+    def any_batch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
         """Return a symbolic batch for a listed segment, planned at any offset."""
-        batch = self.run(name)
+        batch = self.any_records(name)
         first = Offset(self.draw.integer(f"{name}.first", 0))
         return Dispatch(
             range_id=RANGE,
@@ -262,15 +263,15 @@ class StateDrawer:
             count=batch.count,
         )
 
-    def sent(self, name: str, segment_id: SegmentId, entries: Entries) -> Sent:
+    def any_sent_batch(self, name: str, segment_id: SegmentId, entries: Entries) -> Sent:
         """Return a symbolic batch in flight; it represents both a first attempt and a retry."""
-        dispatch = self.dispatch(name, segment_id, entries)
+        dispatch = self.any_batch(name, segment_id, entries)
         return Sent(dispatch, is_again=False)
 
-    def answered(self, name: str, segment_id: SegmentId, entries: Entries) -> Answered:
+    def any_answered_batch(self, name: str, segment_id: SegmentId, entries: Entries) -> Answered:
         """Return a symbolic batch with any reply from its store."""
         kind = self.draw.pick(f"{name} is", ("appended", "sealed", "short"))
-        dispatch = self.dispatch(name, segment_id, entries)
+        dispatch = self.any_batch(name, segment_id, entries)
         reply: ReplicateReply = NO_QUORUM
         if kind == "appended":
             last = dispatch.base_offset + dispatch.count - 1
@@ -280,28 +281,28 @@ class StateDrawer:
             reply = Sealed(Offset(end))
         return Answered(dispatch, reply, is_again=False)
 
-    def acknowledged(self, name: str, segment_id: SegmentId, start: Offset) -> Acknowledged:
+    def any_acked_batch(self, name: str, segment_id: SegmentId, start: Offset) -> Acknowledged:
         """Return a symbolic acknowledged batch at any offset of its segment."""
         first = Offset(start + self.draw.integer(f"{name}.place", 0))
-        batch = self.run(name)
+        batch = self.any_records(name)
         return Acknowledged(segment_id, first, Offset(first + batch.count - 1), (batch,))
 
-    def fence(
+    def any_fence(
         self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None
     ) -> Fence:
         """Return a symbolic fence of a listed segment, with the reply `closed` if it has one."""
         start = self._start_in_message(f"{name}.fence.start", segment_id, entries)
         return Fence(Roll(RANGE, segment_id, first_replicas(segment_id.seq)[0], start), closed)
 
-    def closed(self, name: str, latch: Latch) -> Closed:
+    def fence_reply(self, name: str, latch: Latch) -> Closed:
         """Return a fence's reply: the latch's size and, if the proof assumes so, its end."""
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
-        return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
+        return Closed(self.known_or_any_offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
     def _start_in_message(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
         """Return the start offset that a message gives for its segment."""
         law = supporting.a_message_names_its_segment_where_it_begins
-        return self.offset(name, entries[segment_id.seq].start_offset, law)
+        return self.known_or_any_offset(name, entries[segment_id.seq].start_offset, law)
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,20 +318,21 @@ class _FrontendFields:
     It must be concrete in a step that may use it in a segment id.
     """
 
-    def counter(self, draw: Draw) -> Offset | None:
+    def any_counter(self, draw: Draw) -> Offset | None:
         """Return an arbitrary value of the frontend's offset counter, or None if it has none.
 
         While the range has no segment, the counter is 0.
         """
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
-        if not self.entries and self.cast.keeps(supporting.nobody_counts_before_the_first_segment):
+        law = supporting.nobody_counts_before_the_first_segment
+        if not self.entries and self.cast.assumes(law):
             return Offset(0)
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
-    def sequence(self, draw: Draw) -> Sequence | None:
+    def any_sequence(self, draw: Draw) -> Sequence | None:
         """Return the frontend's next segment number, at most one past the last segment, or None."""
-        is_kept = self.cast.keeps(supporting.a_frontend_skips_no_sequence)
+        is_kept = self.cast.assumes(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
             floor = draw.pick(f"{self.name}.sequence", (None, *range(most + 1)))
@@ -344,14 +346,14 @@ class _FrontendFields:
         """Return the start offset that the frontend holds for a segment."""
         known = self.entries[seq].start_offset
         law = supporting.a_frontend_names_segments_where_they_begin
-        return self.cast.offset(f"{self.name}.{what}.start", known, law)
+        return self.cast.known_or_any_offset(f"{self.name}.{what}.start", known, law)
 
     def _pick_segment(self, draw: Draw, verb: str) -> SegmentId | None:
         """Pick any listed segment's id, or None; `verb` names the choice."""
         seq = draw.pick(f"{self.name} {verb}", (None, *range(len(self.entries))))
         return None if seq is None else segment_of(seq)
 
-    def head(self, draw: Draw) -> Head | None:
+    def any_head(self, draw: Draw) -> Head | None:
         """Return the segment that the frontend caches as active: any listed one, or None."""
         found = self._pick_segment(draw, "caches")
         if found is None:
@@ -367,9 +369,9 @@ class _FrontendFields:
         roll = Roll(
             RANGE, found, first_replicas(found.seq)[0], self._start_offset("owed", found.seq)
         )
-        return lazy_roll(roll, f"{self.name}.owed.sent_at", self.sent_at)
+        return lazy_roll(roll, f"{self.name}.owed.sent_at", self.any_sent_at)
 
-    def sent_at(self, draw: Draw) -> Millis | None:
+    def any_sent_at(self, draw: Draw) -> Millis | None:
         """Return an arbitrary time at which a pending roll's fence was sent; None if unsent."""
         if not draw.pick(f"{self.name} has sent its fence", (False, True)):
             return None
@@ -433,7 +435,7 @@ class StepState:
         self.draw = drawer.draw
         self.step = step
         self.cast = drawer
-        self.view = self.cast.control()
+        self.view = self.cast.any_control_plane()
         self.entries: Entries = listed_segments(self.view)
         self.listing: Listing = topic_listing(self.view)
         self.parts: DrawnParts = {"control": self.view}
@@ -445,11 +447,11 @@ class StepState:
         """The name of the frontend that takes the step."""
         return "f1"
 
-    def front(self, *, floors: bool = False) -> None:
+    def add_frontend(self, *, floors: bool = False) -> None:
         """Add a symbolic frontend; with `floors`, its next segment number is concrete."""
-        self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
+        self.parts[self.name] = self.cast.any_frontend(self.name, self.entries, floors=floors)
 
-    def place(self) -> int:
+    def segment_seq(self) -> int:
         """Return the sequence number of the segment that the step concerns.
 
         Raises StepDisabledError if the control plane does not list that segment.
@@ -459,25 +461,26 @@ class StepState:
             raise StepDisabledError
         return place
 
-    def some_segment(self) -> SegmentId:
+    def pick_segment(self) -> SegmentId:
         """Pick any listed segment. Raises StepDisabledError if there is none."""
         if not self.entries:
             raise StepDisabledError
         return segment_of(self.draw.pick("the batch is for", range(len(self.entries))))
 
-    def fence(self, place: int, closed: Closed | None = None) -> None:
+    def add_fence(self, place: int, closed: Closed | None = None) -> None:
         """Add a fence of a segment to the state, with the reply `closed` if it has one."""
-        self.parts[f"f1/s{place}"] = self.cast.fence("f1", segment_of(place), self.entries, closed)
+        fence = self.cast.any_fence("f1", segment_of(place), self.entries, closed)
+        self.parts[f"f1/s{place}"] = fence
 
-    def copies(self, place: int, forms: object = FORMS) -> Copies | None:
+    def add_copies(self, place: int, forms: object = FORMS) -> Copies | None:
         """Add symbolic copies of segment `place`, in one of `forms`, and return them or None."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
         law = rolling.a_sealed_length_is_what_closing_answered
-        is_kept = self.cast.keeps(law)
+        is_kept = self.cast.assumes(law)
         if is_kept and entry.state is State.SEALED:
             known = tuple(form for form in known if form not in {None, OPEN})
-        copies = self.cast.copies(name, entry.start_offset, known)
+        copies = self.cast.any_copies(name, entry.start_offset, known)
         stored = None if copies is None else stored_in(copies)
         if is_kept:
             self.draw.assume(lambda: law(self.listing, segment_of(place), stored))
@@ -497,19 +500,19 @@ class StepState:
         kind = self.draw.pick("beside", kinds)
         if kind == "batch" and copies is not None:
             start = self.entries[place].start_offset
-            batch = self.cast.acknowledged("f2.1", segment_of(place), start)
+            batch = self.cast.any_acked_batch("f2.1", segment_of(place), start)
             stored = stored_in(copies)
             law = supporting.an_answered_batch_lies_in_every_copy_that_counts
-            if self.cast.keeps(law):
+            if self.cast.assumes(law):
                 self.draw.assume(lambda: law(batch, stored))
             self.parts["f2.1"] = batch
         if kind == "refusal" and copies is not None and copies.primary.latch is not None:
-            dispatch = self.cast.dispatch("f2.1", segment_of(place), self.entries)
+            dispatch = self.cast.any_batch("f2.1", segment_of(place), self.entries)
             refusal = Sealed(copies.primary.latch.end)
             self.parts["f2.1"] = Answered(dispatch, refusal, is_again=False)
         if kind == "fence" and copies is not None and copies.primary.latch is not None:
-            closed = self.cast.closed("f2", copies.primary.latch)
-            self.parts[f"f2/s{place}"] = self.cast.fence(
+            closed = self.cast.fence_reply("f2", copies.primary.latch)
+            self.parts[f"f2/s{place}"] = self.cast.any_fence(
                 "f2", segment_of(place), self.entries, closed
             )
 
@@ -520,51 +523,51 @@ def _draw_before_plan(state: StepState) -> None:
     This also covers the retry of a batch that waited for a seal. The same function plans a retry,
     and it starts from a subset of these states.
     """
-    state.front(floors=True)
+    state.add_frontend(floors=True)
     state.parts["f1.1"] = None
 
 
 def _draw_before_batch_reply(state: StepState) -> None:
-    state.parts["f1.1"] = state.cast.answered("f1.1", state.some_segment(), state.entries)
-    state.front()
+    state.parts["f1.1"] = state.cast.any_answered_batch("f1.1", state.pick_segment(), state.entries)
+    state.add_frontend()
 
 
 def _draw_before_batch_loss(state: StepState) -> None:
-    state.parts["f1.1"] = state.cast.sent("f1.1", state.some_segment(), state.entries)
-    state.front()
+    state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", state.pick_segment(), state.entries)
+    state.add_frontend()
 
 
 def _draw_before_append(state: StepState) -> None:
-    place = state.place()
-    state.parts["f1.1"] = state.cast.sent("f1.1", segment_of(place), state.entries)
-    state.add_other_message(place, state.copies(place))
+    place = state.segment_seq()
+    state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", segment_of(place), state.entries)
+    state.add_other_message(place, state.add_copies(place))
 
 
 def _draw_before_fence_arrives(state: StepState) -> None:
-    state.fence(state.place())
-    state.add_other_message(state.place(), state.copies(state.place()))
+    state.add_fence(state.segment_seq())
+    state.add_other_message(state.segment_seq(), state.add_copies(state.segment_seq()))
 
 
 def _draw_before_fence_sent(state: StepState) -> None:
-    state.front()
-    state.parts[f"f1/s{state.place()}"] = None
+    state.add_frontend()
+    state.parts[f"f1/s{state.segment_seq()}"] = None
 
 
 def _draw_before_fence_fault(state: StepState) -> None:
-    state.front()
-    state.fence(state.place())
+    state.add_frontend()
+    state.add_fence(state.segment_seq())
 
 
 def _draw_before_seal(state: StepState) -> None:
-    copies = state.copies(state.place(), CLOSED_AT_THE_PRIMARY)
+    copies = state.add_copies(state.segment_seq(), CLOSED_AT_THE_PRIMARY)
     assert copies is not None, "who has answered a fence is there"
     assert copies.primary.latch is not None, "and is closed"
-    state.fence(state.place(), state.cast.closed("f1", copies.primary.latch))
-    state.front()
+    state.add_fence(state.segment_seq(), state.cast.fence_reply("f1", copies.primary.latch))
+    state.add_frontend()
 
 
 def _draw_before_sweep(state: StepState) -> None:
-    state.front()
+    state.add_frontend()
 
 
 def _draw_before_failover(state: StepState) -> None:
@@ -572,7 +575,7 @@ def _draw_before_failover(state: StepState) -> None:
 
     The offsets that a batch was given must be below that end.
     """
-    state.add_other_message(state.place(), state.copies(state.place()))
+    state.add_other_message(state.segment_seq(), state.add_copies(state.segment_seq()))
 
 
 def _draw_before_view_read(state: StepState) -> None:
@@ -580,12 +583,12 @@ def _draw_before_view_read(state: StepState) -> None:
 
 
 def _draw_before_view_install(state: StepState) -> None:
-    state.front()
+    state.add_frontend()
     state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
 
 
 def _draw_before_recovery(state: StepState) -> None:
-    state.front()
+    state.add_frontend()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])
     last = len(listed_segments(front.view)) - 1 if state.entries else -1
@@ -594,7 +597,7 @@ def _draw_before_recovery(state: StepState) -> None:
     for part in state.step.reads:
         if part.startswith("s") and part[1:].isdigit():
             state.parts[part] = None
-    state.copies(last, (None, OPEN, (True, False)))
+    state.add_copies(last, (None, OPEN, (True, False)))
 
 
 STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {

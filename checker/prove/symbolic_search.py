@@ -153,7 +153,9 @@ class Predicate:
         self.wanted = wanted
         self._said: dict[tables.Key, list[int]] = {}
 
-    def first(self, rows: Sequence[tables.Row], regions: Sequence[int]) -> tuple[int, int] | None:
+    def first_match(
+        self, rows: Sequence[tables.Row], regions: Sequence[int]
+    ) -> tuple[int, int] | None:
         """Find the first of these states in which the predicate gives the result searched for.
 
         Return its index and the region (values of the unknowns) in which it does; None if there is
@@ -237,7 +239,7 @@ class RegionSearch(breadth_first.Search):
         broken = [
             Witness(start + answer[0], answer[1], place, None)
             for place, law in enumerate(self._laws)
-            if (answer := law.first(layer, inside)) is not None
+            if (answer := law.first_match(layer, inside)) is not None
         ]
         first = min(broken, default=None, key=lambda each: each[0])
         if first is not None and (
@@ -245,7 +247,7 @@ class RegionSearch(breadth_first.Search):
         ):
             self.found = first
         for question in self.judges.open_goals():
-            if self._goals[question].first(layer, inside) is not None:
+            if self._goals[question].first_match(layer, inside) is not None:
                 self.judges.mark_reached(question)
         return self.found is not None
 
@@ -305,7 +307,7 @@ class RegionSearch(breadth_first.Search):
             if region != NOWHERE and self.found is None:
                 self.found = Witness(ordinal, region, breach.law, breach)
 
-    def report_with(self, trace: Trace | None) -> Report:
+    def build_report(self, trace: Trace | None) -> Report:
         """Record the violation that was found, if any, and build the report of the search.
 
         It omits the number of inputs checked per invariant, since each symbolic state represents
@@ -417,7 +419,7 @@ def search_all_integers(
     trace, numbers = (
         (None, {}) if search.found is None else concrete_trace(search, world, search.found)
     )
-    report = search.report_with(trace)
+    report = search.build_report(trace)
     return SymbolicResult(
         report, len(search.known), search.covered, len(regions.atoms), regions.calls, numbers
     )

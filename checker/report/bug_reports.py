@@ -8,7 +8,7 @@ from malachi_model.checker.model.findings.bugs import REPOSITORY, Bug, source_of
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.today import VERSION, Status, status_of
 from malachi_model.checker.report import stories
-from malachi_model.checker.report.expectations import record_of
+from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.explanations import explain_finding
 from malachi_model.checker.report.exunit.elixir_files import HELPER, IMITATED, exunit_test
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
@@ -28,35 +28,34 @@ def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
     blocks = [
         f"# {bug.title}",
         "## Context",
-        *_context(bug),
-        *(_interleaving(bug, status, run) if status and run else ()),
+        *_context_paragraphs(bug),
+        *(_interleaving_paragraphs(bug, status, run) if status and run else ()),
         "### What was run, and what only read",
-        "\n".join(_evidence(bug)),
+        "\n".join(_evidence_items(bug)),
         "## Plan",
-        *_options(bug),
+        *_fix_options(bug),
         "## Risks and open questions",
-        "\n".join(f"- {each}" for each in _risks(bug)),
+        "\n".join(f"- {each}" for each in _risk_sentences(bug)),
         "## Verification",
-        *_verification(bug, status, run),
+        *_verification_text(bug, status, run),
         "## PR",
-        *("**Branch**", _code(f"fix/{bug.name}")),
-        *("**Description**", _code(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
+        *("**Branch**", _code_block(f"fix/{bug.name}")),
+        *("**Description**", _code_block(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
     ]
     return "\n\n".join(blocks)
 
 
-def _code(text: str, language: str = "") -> str:
-    """Return a fenced block of code."""
+def _code_block(text: str, language: str = "") -> str:
     return f"```{language}\n{text.strip()}\n```"
 
 
-def _link(place: str) -> str:
+def _source_link(place: str) -> str:
     """Return a function of Malachi, with a link to its file at the commit that was read."""
     file, commit = source_of(place)
     return f"`{place}` in [{file} at {commit[:8]}]({REPOSITORY}/blob/{commit}/{file})"
 
 
-def _context(bug: Bug) -> Iterator[str]:
+def _context_paragraphs(bug: Bug) -> Iterator[str]:
     """Yield the paragraphs on a bug's harm, its conditions and its places."""
     yield f"**{bug.seen_as}**"
     if bug.hole:
@@ -65,19 +64,18 @@ def _context(bug: Bug) -> Iterator[str]:
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
     yield "### Place"
-    yield "\n".join(f"- {_link(place)}. {fault}" for place, fault in bug.places.items())
+    yield "\n".join(f"- {_source_link(place)}. {fault}" for place, fault in bug.places.items())
 
 
-def _displayed(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
-    """Prepare a finding's run with today's callers for display."""
+def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
     finding = next(each for each in FINDINGS if each.name == status.finding)
-    record = replace(record_of(finding), scope=status.scope, build=lambda: run.model)
+    record = replace(expectation_of(finding), scope=status.scope, build=lambda: run.model)
     return stories.displayed_run(explain_finding(finding), record, run.trace)
 
 
 def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield a finding's run with today's callers as text: each step, with its messages."""
-    shown = _displayed(status, run)
+    """Yield the text of a finding's run as today's Malachi makes the calls, step by step."""
+    shown = _displayed_run(status, run)
     yield f"The run of {status.finding}, as Malachi makes the calls. {ONE_NODE}"
     yield from (fill(each, WIDTH) for each in shown.legend)
     for number, (label, _) in enumerate(shown.steps, 1):
@@ -86,19 +84,19 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
     yield f"This breaks a promise: {run.trace.law.sentence}"
 
 
-def _interleaving(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
+def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield a bug's run as numbered steps and as a diagram, and the command that shows it."""
-    shown = _displayed(status, run)
+    shown = _displayed_run(status, run)
     yield from ("### Interleaving", " ".join((ONE_NODE, *(it.strip("()") for it in shown.legend))))
     steps = (stories.escape_cell(label) for label, _ in shown.steps)
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     yield f"The last step breaks a promise: {run.trace.law.sentence}"
-    yield _code(shown.diagram, "mermaid")
+    yield _code_block(shown.diagram, "mermaid")
     yield "The model checker `malachi-model` searches this run again, and prints it:"
-    yield _code(f"malachi-model findings {bug.name}", "sh")
+    yield _code_block(f"malachi-model findings {bug.name}", "sh")
 
 
-def _evidence(bug: Bug) -> Iterator[str]:
+def _evidence_items(bug: Bug) -> Iterator[str]:
     """Yield a list of what was run, what was read, and what was not tried."""
     model = "an executable model of the protocol, and " if bug.hole else "conformance tests on "
     yield f"- Run: {model}{WHAT_RAN[bug.evidence]}."
@@ -106,8 +104,8 @@ def _evidence(bug: Bug) -> Iterator[str]:
     yield "- Not tried: a running cluster."
 
 
-def _options(bug: Bug) -> Iterator[str]:
-    """Yield the lettered options for a bug, the recommended one first."""
+def _fix_options(bug: Bug) -> Iterator[str]:
+    """Yield the ways to deal with a bug as lettered paragraphs, then the recommendation."""
     steps = [
         f"{number}. `{step.name}`, in {' and '.join(f'`{it}`' for it in step.places)}."
         f" {step.change} Cost: {step.cost}."
@@ -123,7 +121,7 @@ def _options(bug: Bug) -> Iterator[str]:
     yield f"Recommendation: A, because {reason}.{unchecked}"
 
 
-def _risks(bug: Bug) -> Iterator[str]:
+def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what is assumed in a bug's report, and what its repair could break."""
     yield from [bug.doubt] if bug.doubt else ()
     yield "The files were read at different commits, and a later one may have fixed this."
@@ -132,22 +130,22 @@ def _risks(bug: Bug) -> Iterator[str]:
         yield NEW_COMMANDS
 
 
-def _verification(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
+def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
     """Yield the test that fails without a bug's fix, and the commands that run it."""
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"
         commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]
-        yield _code("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
+        yield _code_block("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
         return
     if status.promise:
         yield (
             "This test asserts the promise to the client. On a stand-in for Malachi's modules it"
             " fails without the fix, and passes with it:"
         )
-        yield _code(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
+        yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
         yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
         write = f"malachi-model findings {status.finding} --exunit test/holes"
-        yield _code(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
+        yield _code_block(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
     else:
         yield "No ExUnit test is generated for this bug. A test has to play the steps above."
     if status.switch:
@@ -157,4 +155,4 @@ def _verification(bug: Bug, status: Status | None, run: HarmfulRun | None) -> It
         )
     repairs = "+".join(each.name for each in planned_repairs(bug))
     yield "With option A, the model holds in the same steps:"
-    yield _code(f"malachi-model check {status.scope},repairs={repairs}", "sh")
+    yield _code_block(f"malachi-model check {status.scope},repairs={repairs}", "sh")

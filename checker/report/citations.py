@@ -158,14 +158,14 @@ def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
     """Map each clause id to the source locations in the given modules that cite it."""
     found: defaultdict[str, list[SourcePlace]] = defaultdict(list)
     for page in pages:
-        for place, ids in citations(page, relative_path(page, root)):
+        for place, ids in citations_in_file(page, relative_path(page, root)):
             for each in ids:
                 found[each].append(place)
     return {each: tuple(places) for each, places in found.items()}
 
 
 @cache
-def citations(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
+def citations_in_file(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
     """Return the file's module, classes and functions that cite clauses, each with the ids."""
     return tuple(
         (place, ids) for place, ids in _definitions_with_ids(page.read_text("utf-8"), file) if ids
@@ -178,18 +178,17 @@ def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace,
         return
     lines, tree = source.splitlines(), ast.parse(source)
     doc = ast.get_docstring(tree) or ""
-    yield SourcePlace(file, 1, Path(file).stem, first_paragraph(doc)), _clause_ids(doc)
+    yield SourcePlace(file, 1, Path(file).stem, first_paragraph(doc)), _unique_clause_ids(doc)
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             doc = ast.get_docstring(node) or ""
             body = "\n".join(lines[node.lineno - 1 : node.end_lineno])
             kept = "" if isinstance(node, ast.ClassDef) else " ".join(KEEPS.findall(body))
             place = SourcePlace(file, node.lineno, node.name, first_paragraph(doc))
-            yield place, _clause_ids(f"{doc} {kept}")
+            yield place, _unique_clause_ids(f"{doc} {kept}")
 
 
-def _clause_ids(text: str) -> tuple[str, ...]:
-    """Return the clause ids in a string, without duplicates."""
+def _unique_clause_ids(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(ID.findall(text)))
 
 

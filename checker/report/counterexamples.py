@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.messages import ShownStep, steps_of
+from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.cases.exporting import ExportedRun
 
 
-def story(trace: Trace, command: str | None = None, steps: Sequence[ShownStep] = ()) -> str:
+def format_trace(trace: Trace, command: str | None = None, steps: Sequence[ShownStep] = ()) -> str:
     """Format a trace as text that ends with the broken invariant and any rerun `command`.
 
     `steps` has the messages of each step, if they are known.
     """
-    return "\n".join(_trace_lines(trace, command, steps or unexplained_steps(trace)))
+    return "\n".join(_trace_lines(trace, command, steps or steps_without_messages(trace)))
 
 
-def unexplained_steps(trace: Trace) -> list[ShownStep]:
+def steps_without_messages(trace: Trace) -> list[ShownStep]:
     """Return the steps of a trace with their labels only."""
     return [ShownStep(move.label) for move in trace.moves]
 
@@ -66,7 +66,8 @@ def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[Shown
 
     Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
     """
-    told = story(displayed_trace(scope, trace), steps=steps or steps_of(scope.build(), trace))
+    steps = steps or replay_steps(scope.build(), trace)
+    told = format_trace(displayed_trace(scope, trace), steps=steps)
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
     return f"{told}{said}\nSee it again: {command}"

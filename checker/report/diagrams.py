@@ -208,7 +208,7 @@ class GraphDrawing:
     dot: str
 
     @property
-    def mark(self) -> str:
+    def content_hash(self) -> str:
         """A hash of the drawing's content, stored in its SVG to detect an outdated file."""
         text = f"{self.title}\n{self.description}\n{self.dot}"
         return sha256(text.encode()).hexdigest()[:16]
@@ -399,4 +399,4 @@ def style_svg(svg: str, drawing: GraphDrawing) -> str:
         f"<title>{escape(drawing.title)}</title><desc>{escape(drawing.description)}</desc>{STYLE}"
     )
     end = svg.index(">") + 1
-    return svg[: end - 1] + f' role="img" data-drawn="{drawing.mark}">' + words + svg[end:]
+    return svg[: end - 1] + f' role="img" data-drawn="{drawing.content_hash}">' + words + svg[end:]

@@ -23,8 +23,8 @@ class Effect(NamedTuple):
     """The edited functions that run in it."""
 
 
-def first_effect(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect | None:
-    """Replay a trace with the committed code of the edited functions; return where it differs.
+def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect | None:
+    """Replay a trace with the last commit's code, and return the first step that differs.
 
     A step differs if that code does not lead to its label and state. The last one also differs if
     that code keeps the invariant. None if no step differs, or if the old code does not run with the
@@ -36,7 +36,7 @@ def first_effect(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect 
         model, before = scope.build(), trace.initial
         for number, move in enumerate(trace.moves, 1):
             forget_steps()  # a memoised step calls no function
-            with _calls_of(names) as called:
+            with _record_calls(names) as called:
                 is_last = number == len(trace.moves)
                 if not is_move_possible(model, before, move) or (
                     is_last and _keeps_invariant(model, trace, before)
@@ -59,7 +59,7 @@ def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
 
 
 @contextmanager
-def _calls_of(names: Mapping[CodeType, str]) -> Iterator[dict[str, None]]:
+def _record_calls(names: Mapping[CodeType, str]) -> Iterator[dict[str, None]]:
     """Collect the names of those of the given functions that are called in the `with` block."""
     called: dict[str, None] = {}
 

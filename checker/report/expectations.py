@@ -16,7 +16,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.report.explanations import finding_facts, step_justifications
-from malachi_model.checker.report.messages import steps_of
+from malachi_model.checker.report.messages import replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.exits import Exit, unknown_name
@@ -70,7 +70,7 @@ class ExpectedSearch:
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
 
 
-def record_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
+def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
     """Return the search to run for a defect, finding or assumption, with its expected result."""
     match each:
         case Defect():
@@ -115,7 +115,7 @@ class RecordResult:
 
     @property
     def result(self) -> str:
-        """A line that names the broken invariant and the number of steps, or says none broke."""
+        """The text that gives the number of steps and the broken invariant, or says none broke."""
         if self.trace is not None:
             return f"{self.steps:>2} steps  {self.caught_by}"
         return "NOT CAUGHT" if self.record.law else f"no invariant falls in {self.states:,} states"
@@ -230,7 +230,7 @@ def select_named(
     return tuple(chosen.values()) if names else tuple(known)
 
 
-def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
+def print_results(caught: Sequence[RecordResult], *, is_told: bool) -> None:
     """Print a row for each result; with `is_told`, also its description and counterexample."""
     width = max((len(each.record.title) for each in caught), default=0)
     for each in caught:
@@ -240,7 +240,7 @@ def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
             say(record.words)
         if is_told and each.trace is not None:
             again = f"malachi-model {record.kind}s {record.name}{record.options}"
-            steps = steps_of(record.build(), each.trace, hole_of(record.name))
+            steps = replay_steps(record.build(), each.trace, hole_of(record.name))
             say(counterexamples.trace_report(scope_of(record), each.trace, again, steps))
         for line in record.more if is_told else ():
             say(line)
@@ -283,7 +283,7 @@ class DefectsAndFindings:
 
 def expected_records() -> list[ExpectedSearch]:
     """Return the expected searches of all findings, which are slower, and then all defects."""
-    return [*map(record_of, FINDINGS), *map(record_of, DEFECTS)]
+    return [*map(expectation_of, FINDINGS), *map(expectation_of, DEFECTS)]
 
 
 def split_results(

@@ -128,7 +128,7 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
 
 
 def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield, for each step of a finding, the clauses and assumptions that permit the step."""
+    """Yield (`step N`, text) for each step of a finding: the clauses and assumptions it needs."""
     for number, ground in enumerate(finding.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
         said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]

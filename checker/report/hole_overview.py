@@ -33,7 +33,7 @@ def assumed_findings() -> dict[str, Assumption]:
     return {finding: known[name] for finding, name in ASSUMED.items()}
 
 
-def summary() -> str:
+def bug_count_sentence() -> str:
     """Return a sentence that counts Malachi's bugs."""
     holes = sum(each.hole is not None for each in BUGS.values())
     hiding = sum(each.hides for each in BUGS.values())
@@ -54,7 +54,7 @@ def table_lines() -> Iterator[str]:
     """Yield the table of Malachi's bugs, the worst first, with the commands that say more."""
     rows = [COLUMNS, *map(bug_row, BUGS.values())]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    yield summary()
+    yield bug_count_sentence()
     yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
     yield fill(LEGEND, WIDTH)
     worst = next(iter(BUGS))
@@ -118,7 +118,7 @@ def finding_lines(subject: Bug | Hole) -> dict[str, str]:
     return lines
 
 
-def description(subject: Bug | Hole) -> Iterator[str]:
+def description_lines(subject: Bug | Hole) -> Iterator[str]:
     """Yield the full text on a bug or a hole, with a line for each of its findings."""
     yield f"{subject.name}: {subject.title}"
     yield from fact_lines(facts_of(subject))
@@ -127,12 +127,12 @@ def description(subject: Bug | Hole) -> Iterator[str]:
 
 
 def all_descriptions() -> Iterator[str]:
-    """Yield the full text on each bug, then on what is fixed, has no caller or is no hole."""
+    """Yield the full text on each bug, each other hole, and each finding that is no hole."""
     for bug in BUGS.values():
-        yield from ("", *description(bug))
+        yield from ("", *description_lines(bug))
     yield from ("", f"These holes are fixed in Malachi {VERSION}, or have no caller there:")
     for hole in (each for each in HOLES if each.name not in BUGS):
-        yield from ("", *description(hole))
+        yield from ("", *description_lines(hole))
     yield from ("", "These deviations of an older broker are fixed:")
     yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
     yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")

@@ -90,7 +90,7 @@ class ShownStep:
     """The holes that open in this step."""
 
     @property
-    def marks(self) -> list[str]:
+    def hole_sentences(self) -> list[str]:
         """A sentence for each hole that opens in this step."""
         return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
 
@@ -104,27 +104,27 @@ class ShownStep:
             if is_request and sent and sent[0].kind != "says" and sent[0].sender == first.receiver:
                 line += f" => {sent.pop(0).text}"
             yield line
-        yield from self.marks
+        yield from self.hole_sentences
 
 
-def steps_of(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
-    """Return the steps of a counterexample with their messages, marked as by `keep_marks`."""
+def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
+    """Replay a counterexample; return its steps with their messages and the holes they trigger."""
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
-        shown.append(shown_step(steps[move.step], before, move, shown))
+        shown.append(replay_step(steps[move.step], before, move, shown))
         before = move.parts
-    return keep_marks(shown, hole, {trace.law.name})
+    return keep_relevant_holes(shown, hole, {trace.law.name})
 
 
-def keep_marks(
+def keep_relevant_holes(
     steps: Iterable[ShownStep], hole: Hole | None, broken: AbstractSet[str]
 ) -> tuple[ShownStep, ...]:
-    """Keep only the mark of `hole`; if None, those of the holes known to break one of `broken`."""
+    """Keep in each step only `hole`; if it is None, the holes known to break one of `broken`."""
     wanted = [hole] if hole else [each for each in CAUSES if not broken.isdisjoint(each.breaks)]
     return tuple(replace(it, holes=tuple(filter(wanted.__contains__, it.holes))) for it in steps)
 
 
-def shown_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
+def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
     """Return a step with its messages, and with the holes that it is the first to trigger."""
     log = _MessageLog(earlier, (before, move.parts))
     if isinstance(step.rule, JudgedRule):
@@ -133,10 +133,10 @@ def shown_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSte
         _replay_in_small_model(step, before, move.parts, log)
     opened = log.holes - {each.name for one in earlier for each in one.holes}
     holes = tuple(each for each in CAUSES if each.name in opened)
-    return ShownStep(folded_label(move.label), tuple(log.messages), holes)
+    return ShownStep(shortened_label(move.label), tuple(log.messages), holes)
 
 
-def folded_label(label: str) -> str:
+def shortened_label(label: str) -> str:
     """Return a step's label; that of a failed audit is cut to its last act, which fails."""
     acts = label.removeprefix("the audit: ")
     return label if acts == label else f"the audit fails: {acts.rpartition(' / ')[2]}"
@@ -213,9 +213,9 @@ def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
 def _client_message(front: str, fact: ClientFact) -> Message:
     """Return a producer's request to a frontend, or the frontend's answer."""
     if isinstance(fact, facts.Requested):
-        return Message("says", CLIENT, front, f"produce {_words(fact.records)}")
+        return Message("says", CLIENT, front, f"produce {_brief(fact.records)}")
     said = f"fails: {fact.error}" if isinstance(fact, facts.Refused) else "acknowledged"
-    return Message("answers", front, CLIENT, f"{_words(fact.records)} {said}")
+    return Message("answers", front, CLIENT, f"{_brief(fact.records)} {said}")
 
 
 def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
@@ -263,21 +263,21 @@ class _MessageLog:
     def add(self, event: AnyEvent, plane: View | None) -> None:
         """Add the messages of an event, after which the control plane is `plane`, if known."""
         if isinstance(event, OuterEvent):
-            self.messages += self._outer_messages(event)
+            self.messages += self._messages_outside_frontends(event)
             return
         if event.call in READS or (event.call in QUERIES and event.reply):
             self._add_query(event)
         else:
-            self.messages += [*self._answers_before(event), *_request_messages(event)]
+            self.messages += [*self._incoming_answers(event), *_request_messages(event)]
         if said := "; ".join(_frontend_changes(event, plane)):
             note = _note(event.frontend, f"after {event.call}: {said}")
             self.messages += [note] * (note not in self.messages)
 
     def add_listing(self, first: int, plane: View) -> None:
-        """Note what the control plane lists, if a message from `first` on deletes or creates."""
+        """Add a note with the control plane's contents, if a topic or segment came or went."""
         if any(each.text.startswith(("delete_", "create_")) for each in self.messages[first:]):
-            listed = _listing(plane) | ({} if merged(plane).segments else {"segments": "none"})
-            self.messages.append(_note(PLANE, f"now lists {_entries(listed)}"))
+            listed = _view_texts(plane) | ({} if merged(plane).segments else {"segments": "none"})
+            self.messages.append(_note(PLANE, f"now lists {_join_texts(listed)}"))
 
     def _sent(self) -> list[Message]:
         """Return the messages of the run so far."""
@@ -297,17 +297,17 @@ class _MessageLog:
         self.messages += _request_messages(event)
         if event.call in READS and not (event.effects or error_of(reply)):
             stop = "asks no broker" if reply is event.reply else "reads no further"
-            counters = (_counter(event.before, each) for each in _sources(event))
+            counters = (_counter(event.before, each) for each in _source_ranges(event))
             self.messages.append(_note(front, f"{stop}; its counters: {', '.join(counters)}"))
-        said = _words(reply)
+        said = _brief(reply)
         if isinstance(reply, Page):
             said += f", {counted(len(reply.skips), 'skip')}" * bool(reply.skips)
-            said += f"; go on from {_position(event, reply.cursor)}"
+            said += f"; go on from {_position_text(event, reply.cursor)}"
         self.messages.append(Message("answers", front, CLIENT, said))
         if isinstance(reply, Page):
             self._page = event._replace(reply=reply), self.messages[-1]
 
-    def _answers_before(self, event: Event) -> Iterator[Message]:
+    def _incoming_answers(self, event: Event) -> Iterator[Message]:
         """Yield the answer of a broker, or the snapshot, that a call hands to its frontend."""
         front, call, args = event.frontend, event.call, event.args
         if call in ANSWERS:
@@ -316,17 +316,17 @@ class _MessageLog:
             sent = self._sent()
             for request in [it for it in sent if (it.sender, it.request) == (front, wanted)][-1:]:
                 yield Message("answers", request.receiver, front, answer.format_map(args))
-        if call == "refresh" and (news := _news(event.before.view, args["read"].view)):
+        if call == "refresh" and (news := _view_diff_text(event.before.view, args["read"].view)):
             yield Message("answers", PLANE, front, f"refresh brings {news}")
 
-    def _outer_messages(self, event: OuterEvent) -> Iterator[Message]:
+    def _messages_outside_frontends(self, event: OuterEvent) -> Iterator[Message]:
         """Yield the messages of an event at a broker or at the control plane."""
         call, args = event.call, event.args
         if call == "authority_command" and args.get("is_late"):
             text = _command_text(args["command"])
             senders = [OTHER, *(it.sender for it in self._sent() if it.text.startswith(text))]
             yield Message("says", senders[-1], PLANE, f"late: {text}")
-            yield _note(PLANE, f"answers to nobody: {_words(event.reply)}")
+            yield _note(PLANE, f"answers to nobody: {_brief(event.reply)}")
         elif call == "authority_command":
             yield from _command_messages(OTHER, args["command"], event.reply)
         if not call.startswith("store_"):
@@ -334,15 +334,16 @@ class _MessageLog:
         segment, front = args["segment"], event.frontend or OTHER
         broker = args.get("broker") or self._primary_of(segment, front)
         if "records" in args:
-            yield from _append(front, broker, segment, args["records"], args.get("reached", ()))
+            reached = args.get("reached", ())
+            yield from _batch_messages(front, broker, segment, args["records"], reached)
         elif call == "store_fence" and args.get("is_failover"):
-            yield Message("says", COORDINATOR, broker, f"fence {_words(segment)}")
+            yield Message("says", COORDINATOR, broker, f"fence {_brief(segment)}")
             yield _note(broker, f"closes its copy, which ends at {event.reply.end}")
         elif call == "store_fence":
-            yield Message("says", front, broker, f"fence {_words(segment)}", ("fence", segment))
+            yield Message("says", front, broker, f"fence {_brief(segment)}", ("fence", segment))
         elif call in CHANGES:
-            held = f", and holds {_words(args['log'].records)}" if args.get("log") else ""
-            yield _note(broker, f"{CHANGES[call]} its copy of {_words(segment)}{held}")
+            held = f", and holds {_brief(args['log'].records)}" if args.get("log") else ""
+            yield _note(broker, f"{CHANGES[call]} its copy of {_brief(segment)}{held}")
 
     def _primary_of(self, segment: SegmentId, front: str) -> str:
         """Return a segment's primary as `front`, or else the control plane, lists it."""
@@ -364,24 +365,26 @@ def _request_messages(event: Event) -> Iterator[Message]:
             yield from _command_messages(front, asked[1], got[1])
         elif kind == "replicate":
             batch, reached = asked[0], next(deliveries, ())
-            yield from _append(front, batch.primary, batch.segment_id, batch.records, reached)
+            yield from _batch_messages(
+                front, batch.primary, batch.segment_id, batch.records, reached
+            )
             if reached is not None:
-                yield Message("answers", batch.primary, front, _words(got))
+                yield Message("answers", batch.primary, front, _brief(got))
         elif kind == "read":
-            yield Message("says", front, asked[0], f"read {_words(asked[1])} from {asked[2]}")
-            yield Message("answers", asked[0], front, _words(got))
+            yield Message("says", front, asked[0], f"read {_brief(asked[1])} from {asked[2]}")
+            yield Message("answers", asked[0], front, _brief(got))
 
 
-def _append(
+def _batch_messages(
     front: str, broker: str, segment: SegmentId, records: object, reached: Iterable[str] | None
 ) -> Iterator[Message]:
     """Yield a batch's messages to its primary and the followers `reached` (None if it is lost)."""
-    text = f"append {_words(records)} to {_words(segment)}"
+    text = f"append {_brief(records)} to {_brief(segment)}"
     if reached is None:
         yield Message("loses", front, broker, f"{text} (lost)")
         return
     yield Message("says", front, broker, text, ("append", segment))
-    yield from (Message("says", broker, it, f"copy {_words(records)}") for it in sorted(reached))
+    yield from (Message("says", broker, it, f"copy {_brief(records)}") for it in sorted(reached))
 
 
 def _command_messages(sender: str, command: commands.Command, reply: object) -> Iterator[Message]:
@@ -392,7 +395,7 @@ def _command_messages(sender: str, command: commands.Command, reply: object) -> 
         return
     yield Message("says", sender, PLANE, text)
     is_lost = isinstance(reply, replies.Failed)
-    said = "the answer is lost" if is_lost else _words(reply)
+    said = "the answer is lost" if is_lost else _brief(reply)
     yield Message("loses" if is_lost else "answers", PLANE, sender, said)
 
 
@@ -400,31 +403,31 @@ def _command_text(command: commands.Command) -> str:
     """Return a command under Malachi's name for it, with the arguments that matter."""
     match command:
         case commands.RegisterSegment(_, segment, brokers, start):
-            said = f"{_words(segment)} from {start} on {_words(brokers)}"
+            said = f"{_brief(segment)} from {start} on {_brief(brokers)}"
         case commands.SealSegment(segment, length):
-            said = f"{_words(segment)} with length {length}"
+            said = f"{_brief(segment)} with length {length}"
         case commands.SetSegmentReplicas(segment, brokers):
-            said = f"{_words(segment)} to {_words(brokers)}"
+            said = f"{_brief(segment)} to {_brief(brokers)}"
         case commands.CreateTopic(topic, bits):
             said = f"{topic} with {counted(bits, 'bit')}"
         case commands.CommitOffset(group, topic, positions):
-            said = f"of group {group} in {topic}: {_words(positions)}"
+            said = f"of group {group} in {topic}: {_brief(positions)}"
         case _:
-            said = " ".join(_words(getattr(command, each.name)) for each in fields(command))
+            said = " ".join(_brief(getattr(command, each.name)) for each in fields(command))
     return f"{command.tag} {said}"
 
 
 def _query_text(event: Event) -> str:
     """Return a read or a query with its arguments, but without the size of the page."""
     said = (
-        f"from {_position(event, value)}" if name in {"cursor", "offset"} else _words(value)
+        f"from {_position_text(event, value)}" if name in {"cursor", "offset"} else _brief(value)
         for name, value in event.args.items()
         if name != "max"
     )
     return " ".join((event.call, *said))
 
 
-def _sources(event: Event) -> tuple[RangeId, ...]:
+def _source_ranges(event: Event) -> tuple[RangeId, ...]:
     """Return the ancestors of the range that a call reads, as its view has them, and that range."""
     block = merged(event.before.view).ranges.get(event.args["range"])
     return (*(block.parents if block else ()), event.args["range"])
@@ -434,17 +437,17 @@ def _counter(front: Frontend, range_id: RangeId) -> str:
     """Return a frontend's counter of a range, with its durable mark if that is lower."""
     counter = front.offsets.get(range_id, 0)
     mark = front.durable.get(range_id, counter)
-    return f"{_words(range_id)} at {counter}" + f" (durable up to {mark})" * (mark < counter)
+    return f"{_brief(range_id)} at {counter}" + f" (durable up to {mark})" * (mark < counter)
 
 
-def _position(event: Event, cursor: object) -> str:
+def _position_text(event: Event, cursor: object) -> str:
     """Return a read's cursor or offset, with the name of the range into which a cursor points."""
-    if isinstance(cursor, Cursor) and 0 <= cursor[0] < len(sources := _sources(event)):
-        return f"{_words(sources[cursor[0]])} at {cursor[1]}"
-    return _words(cursor)
+    if isinstance(cursor, Cursor) and 0 <= cursor[0] < len(sources := _source_ranges(event)):
+        return f"{_brief(sources[cursor[0]])} at {cursor[1]}"
+    return _brief(cursor)
 
 
-def _words(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind of value
+def _brief(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind of value
     """Return an argument or a reply in a few words."""
     match value:
         case SegmentId():
@@ -456,55 +459,55 @@ def _words(value: object) -> str:  # noqa: C901, PLR0911 - a case for each kind 
         case Record():
             return f'"{records_text([value])}"'
         case tuple() | None:
-            return " ".join(map(_words, value or ())) or "nothing"
+            return " ".join(map(_brief, value or ())) or "nothing"
         case Map():
-            return ", ".join(f"{_words(key)} at {_words(each)}" for key, each in value.items())
+            return ", ".join(f"{_brief(key)} at {_brief(each)}" for key, each in value.items())
         case replies.Appended(last):
             return f"stored, last offset {last}"
         case replies.Created(range_ids):
-            return f"ok: {_words(range_ids)}"
+            return f"ok: {_brief(range_ids)}"
         case replies.Failed() | replies.Unexpected():
             return f"fails: {error_of(value)}"
         case replies.Refusal():
-            details = (_words(getattr(value, each.name)) for each in fields(value))
+            details = (_brief(getattr(value, each.name)) for each in fields(value))
             return " ".join(("refused:", value.name, *details))
         case replies.Ok() | replies.Eof():
             return type(value).__name__.lower()
         case _:
-            return _words(value.records) if hasattr(value, "records") else str(value)
+            return _brief(value.records) if hasattr(value, "records") else str(value)
 
 
-def _listing(view: View) -> dict[str, str]:
-    """Return the topics, ranges, segments and positions of a view, each described by its name."""
+def _view_texts(view: View) -> dict[str, str]:
+    """Return a description of each topic, range, segment and group position in a view, by name."""
     flat = merged(view)
     listed = {
         f"topic {name}": f"{it.keyspace_size} keys" + f", policy {it.policy}" * bool(it.policy)
         for name, it in sorted(flat.topics.items())
     }
     for each, block in sorted(flat.ranges.items()):
-        origin = f", child of {_words(block.parents)}, keys [{block.key_start}, {block.key_end})"
-        listed[_words(each)] = block.state.value + origin * bool(block.parents)
+        origin = f", child of {_brief(block.parents)}, keys [{block.key_start}, {block.key_end})"
+        listed[_brief(each)] = block.state.value + origin * bool(block.parents)
     for name, one in sorted(flat.segments.items()):
         span = f"from {one.start_offset}" + f" to {edge_of(one)}" * (one.length is not None)
-        listed[_words(name)] = f"{one.state.value} {span} on {_words(one.replica_set)}"
+        listed[_brief(name)] = f"{one.state.value} {span} on {_brief(one.replica_set)}"
     for (group, topic), positions in sorted(flat.committed.items()):
-        listed[f"position of group {group} in {topic}"] = _words(positions)
+        listed[f"position of group {group} in {topic}"] = _brief(positions)
     return listed
 
 
-def _entries(listed: Mapping[str, str]) -> str:
+def _join_texts(listed: Mapping[str, str]) -> str:
     return "; ".join(f"{name}: {said}" for name, said in listed.items())
 
 
-def _differing(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+def _changed_keys(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
     """Return the names that two listings describe differently."""
     return [it for it in {**old, **new} if old.get(it) != new.get(it)]
 
 
-def _news(held: View, read: View) -> str:
+def _view_diff_text(held: View, read: View) -> str:
     """Return the entries in which a snapshot of the control plane differs from a view."""
-    new = _listing(read)
-    return _entries({it: new.get(it, "none") for it in _differing(_listing(held), new)})
+    new = _view_texts(read)
+    return _join_texts({it: new.get(it, "none") for it in _changed_keys(_view_texts(held), new)})
 
 
 def _head_changes(event: Event) -> Iterator[str]:
@@ -513,9 +516,9 @@ def _head_changes(event: Event) -> Iterator[str]:
     registered = {it.segment_id for it in accepted if isinstance(it, commands.RegisterSegment)}
     for each in sorted({*event.before.heads, *event.after.heads}):
         was, now = event.before.heads.get(each), event.after.heads.get(each)
-        head = now and f"{_words(now.id)} on {_words(now.replica_set)}"
+        head = now and f"{_brief(now.id)} on {_brief(now.replica_set)}"
         if was and not now:
-            yield f"drops its head {_words(was.id)}"
+            yield f"drops its head {_brief(was.id)}"
         elif was and now and (was.id, was.replica_set) != (now.id, now.replica_set):
             yield f"its head is {head}"
         elif now and not was and now.id not in registered:
@@ -529,13 +532,13 @@ def _frontend_changes(event: Event, plane: View | None) -> Iterator[str]:
     """
     old, new = event.before, event.after
     if old.options.brokers != new.options.brokers:
-        yield f"its brokers are {_words(new.options.brokers)}"
+        yield f"its brokers are {_brief(new.options.brokers)}"
     yield from _head_changes(event)
     for each in () if event.call.startswith("produce") else sorted({*old.offsets, *new.offsets}):
         if (start := old.offsets.get(each, 0)) != (end := new.offsets.get(each, 0)):
-            yield f"its counter of {_words(each)} goes from {start} to {end}"
+            yield f"its counter of {_brief(each)} goes from {start} to {end}"
     if plane and (old.view != new.view or commands_in(event)):
-        own, true = _listing(new.view), _listing(plane)
-        for name in _differing(own, true):
+        own, true = _view_texts(new.view), _view_texts(plane)
+        for name in _changed_keys(own, true):
             mine, listed = own.get(name, "none"), true.get(name, "none")
             yield f"its view has {name}: {mine} (the control plane has: {listed})"

@@ -20,8 +20,8 @@ ENDINGS = {
 }
 
 
-def harm_in(scope: Scope, trace: Trace) -> str:
-    """Return a sentence on what a client meets in the last step of a counterexample."""
+def describe_harm(scope: Scope, trace: Trace) -> str:
+    """Return a sentence on the harm that a client suffers in a counterexample's last step."""
     if trace.law.name not in INVARIANTS:
         return "this run stops at the broken rule, and does not show what clients would notice."
     before, last = (trace.initial, *(each.parts for each in trace.moves))[-2], trace.moves[-1]

@@ -14,7 +14,7 @@ from malachi_model.checker.report.messages import (
     PLANE,
     Message,
     ShownStep,
-    steps_of,
+    replay_steps,
 )
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -34,7 +34,7 @@ class SequenceDiagram:
 
 def diagram_of_trace(model: Model, trace: Trace, hole: Hole | None = None) -> SequenceDiagram:
     """Return the sequence diagram of a trace, with a mark on the step in which `hole` opens."""
-    return diagram_of_steps(steps_of(model, trace, hole), model.name)
+    return diagram_of_steps(replay_steps(model, trace, hole), model.name)
 
 
 def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagram:
@@ -55,7 +55,7 @@ MERMAID_LETTERS = 34
 """The number of characters in a line of a message. Mermaid widens a lane to its longest line."""
 
 
-def sequence_diagram(scene: SequenceDiagram, notes: Sequence[str]) -> str:
+def sequence_mermaid(scene: SequenceDiagram, notes: Sequence[str]) -> str:
     """Return a sequence diagram as Mermaid text, with the notes across its bottom."""
     return "\n".join(_mermaid_lines(scene, notes)) + "\n"
 
@@ -65,28 +65,28 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
     ids = {name: f"p{number}" for number, name in enumerate(scene.participants, 1)}
     over = ",".join(dict.fromkeys(("p1", f"p{len(ids)}")))
 
-    def lines_of(text: str, lanes: int = 1) -> str:
+    def wrap_label(text: str, lanes: int = 1) -> str:
         lines = wrap(text, MERMAID_LETTERS * lanes, break_long_words=False, break_on_hyphens=False)
         return "<br/>".join(map(escape_mermaid, lines))
 
-    def across(text: str) -> str:
-        return f"    Note over {over}: {lines_of(text, max(2, len(ids) * 2 // 3))}"
+    def wide_note(text: str) -> str:
+        return f"    Note over {over}: {wrap_label(text, max(2, len(ids) * 2 // 3))}"
 
     yield "sequenceDiagram"
     for name, short in ids.items():
         yield f"    participant {short} as {escape_mermaid(lane_heading(name))}"
     for number, step in enumerate(scene.steps, 1):
         yield from ["    rect rgba(255, 0, 0, 0.12)"] * bool(step.holes)
-        yield across(f"{number}. {step.label}")
+        yield wide_note(f"{number}. {step.label}")
         for each in step.messages:
-            sender, receiver, text = ids[each.sender], ids[each.receiver], lines_of(each.text)
+            sender, receiver, text = ids[each.sender], ids[each.receiver], wrap_label(each.text)
             if each.kind == "does":
                 yield f"    Note over {sender}: {text}"
             else:
                 yield f"    {sender}{ARROWS[each.kind]}{receiver}: {text}"
-        yield from map(across, step.marks)
+        yield from map(wide_note, step.hole_sentences)
         yield from ["    end"] * bool(step.holes)
-    yield from map(across, notes)
+    yield from map(wide_note, notes)
 
 
 def escape_mermaid(text: str) -> str:
@@ -136,7 +136,7 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
     for note in notes:
         canvas.draw_text("bad", note, EDGE, canvas.width - EDGE)
     canvas.draw_text("legend", LEGEND, EDGE, canvas.width - EDGE)
-    width, told = canvas.width, " ".join((*_sentences(scene), *notes))
+    width, told = canvas.width, " ".join((*_alt_text_sentences(scene), *notes))
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {canvas.y}"',
         f'width="100%" style="max-width:{width}px;min-width:{min(width, LEAST)}px"',
@@ -157,12 +157,12 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
     return "\n".join(lines) + "\n"
 
 
-def _sentences(scene: SequenceDiagram) -> Iterator[str]:
+def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
     """Yield a sentence for each step, message and mark of a diagram."""
     for number, step in enumerate(scene.steps, 1):
         yield f"{number}. {step.label}."
         yield from (f"{' to '.join(each.participants)}: {each.text}." for each in step.messages)
-        yield from step.marks
+        yield from step.hole_sentences
 
 
 class _Canvas:
@@ -207,7 +207,7 @@ class _Canvas:
         self.draw_text("step", f"{number}. {step.label}", left, right)
         for message in step.messages:
             self.draw_message(message)
-        for mark in step.marks:
+        for mark in step.hole_sentences:
             self.draw_text("bad", mark, left, right)
         if step.holes:
             size = f'width="{right - left}" height="{self.y - EDGE - top}"'

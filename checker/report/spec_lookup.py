@@ -66,19 +66,19 @@ def find(name: str) -> LookupResult:
     if wanted.upper() in properties():
         number = wanted.upper()
         return LookupResult(
-            number, "property", properties()[number], _clauses_listing("properties", number)
+            number, "property", properties()[number], _clauses_with_name_in("properties", number)
         )
     for kind, listed in (("function", "functions"), ("command", "commands"), ("reply", "replies")):
         for spelled in spellings(wanted):
-            speaking = _clauses_listing(listed, spelled)
+            speaking = _clauses_with_name_in(listed, spelled)
             if speaking:
-                return LookupResult(spelled, kind, nouns().get(spelled, ""), speaking)
+                return LookupResult(spelled, kind, glossary().get(spelled, ""), speaking)
     plain = wanted.lower()
-    if plain in nouns():
+    if plain in glossary():
         return LookupResult(
-            plain, "noun", nouns()[plain], marked_names().get(plain) or clauses_with(plain)
+            plain, "noun", glossary()[plain], quoted_names().get(plain) or clauses_with(plain)
         )
-    speaking = marked_names().get(plain) or clauses_with(plain)
+    speaking = quoted_names().get(plain) or clauses_with(plain)
     if speaking:
         return LookupResult(plain, "word", "", speaking)
     raise UnknownNameError(unknown("name", name, names(), "malachi-model spec"))
@@ -107,11 +107,10 @@ def search_words(plain: Sequence[str]) -> LookupResult:
     counts = {c.id: sum(c.id in where for where in found.values()) for c in clauses()}
     most = max(counts.values())
 
-    def sort_key(clause: Clause) -> int:
-        """Return a key that sorts the most relevant clause first."""
+    def most_relevant_first(clause: Clause) -> int:
         return -sum(where.get(clause.id, 0) for where in found.values())
 
-    best = sorted((each for each in clauses() if counts[each.id] == most), key=sort_key)
+    best = sorted((each for each in clauses() if counts[each.id] == most), key=most_relevant_first)
     return LookupResult(" ".join(plain), "words", "", tuple(best))
 
 
@@ -128,17 +127,17 @@ def names() -> tuple[str, ...]:
     found = [*PAGES, *properties()]
     for clause in clauses():
         found += [clause.id, *clause.functions, *clause.commands, *clause.replies]
-    return tuple(dict.fromkeys([*found, *nouns(), *marked_names()]))
+    return tuple(dict.fromkeys([*found, *glossary(), *quoted_names()]))
 
 
-def nouns() -> dict[str, str]:
+def glossary() -> dict[str, str]:
     """Map each noun that the specification's first page defines to its definition."""
     told = (line.removeprefix("- ") for line in page("index").splitlines() if _NOUN.search(line))
     return {noun: line for line in told for noun in _NOUN.findall(line)}
 
 
-def marked_names() -> dict[str, tuple[Clause, ...]]:
-    """Map each name that clauses mark up, such as an option, to the clauses that mention it.
+def quoted_names() -> dict[str, tuple[Clause, ...]]:
+    """Map each name that clauses put in backticks, such as an option, to those clauses.
 
     The names are in order of appearance.
     """
@@ -200,6 +199,6 @@ def _page_result(name: str) -> LookupResult:
     return LookupResult(name, "page", page(name), tuple(c for c in clauses() if c.chapter == name))
 
 
-def _clauses_listing(listed: str, name: str) -> tuple[Clause, ...]:
+def _clauses_with_name_in(listed: str, name: str) -> tuple[Clause, ...]:
     """Return the clauses that have `name` in their field `listed`."""
     return tuple(clause for clause in clauses() if name in getattr(clause, listed))

@@ -12,7 +12,7 @@ from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.report import sequence_diagrams
 from malachi_model.checker.report.counterexamples import displayed_trace, trace_json
-from malachi_model.checker.report.expectations import ExpectedSearch, record_of, scope_of
+from malachi_model.checker.report.expectations import ExpectedSearch, expectation_of, scope_of
 from malachi_model.checker.report.explanations import (
     Explanation,
     explain_defect,
@@ -138,15 +138,14 @@ def plain_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     """Yield an explanation as lines of plain text, with columns aligned by spaces."""
     yield from plain_facts(heading(found), list(facts_before_run(found)))
     yield ""
-    yield from _plain_run(found, told)
+    yield from _plain_run_lines(found, told)
     for title, said in sections_after_run(found):
         yield from ("", *plain_facts(f"{title}:", said))
     if told.steps:
         yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
 
 
-def _plain_run(found: Explanation, told: DisplayedRun) -> Iterator[str]:
-    """Yield a counterexample as lines of plain text."""
+def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     if not told.steps:
         yield UNBROKEN
         return
@@ -191,7 +190,7 @@ def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
 
 def markdown(found: Explanation, told: DisplayedRun) -> str:
     """Return an explanation and its counterexample as a Markdown page."""
-    return "\n".join(_markdown_lines(found, told)) + "\n"
+    return "\n".join(_markdown_page_lines(found, told)) + "\n"
 
 
 def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
@@ -200,17 +199,15 @@ def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) 
     yield from (f"| {what} | {escape_cell(text)} |" for what, text in said)
 
 
-def _markdown_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
-    """Yield the lines of an explanation's Markdown page."""
+def _markdown_page_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from markdown_facts(heading(found), facts_before_run(found))
     yield ""
-    yield from _markdown_run(found, told)
+    yield from _markdown_run_lines(found, told)
     for title, said in sections_after_run(found):
         yield from ("", *markdown_facts(title, said, level=2))
 
 
-def _markdown_run(found: Explanation, told: DisplayedRun) -> Iterator[str]:
-    """Yield a counterexample as lines of Markdown."""
+def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     if not told.steps:
         yield UNBROKEN
         return
@@ -267,7 +264,7 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
         steps=tuple((step.label, rows) for step, rows in zip(scene.steps, changes, strict=True)),
         loop=trace.loop,
         remark=trace.remark,
-        diagram=sequence_diagrams.sequence_diagram(scene, notes),
+        diagram=sequence_diagrams.sequence_mermaid(scene, notes),
         again=f"malachi-model {again}",
         trace=trace_json(displayed_trace(scope, trace)),
         legend=tuple(legend),
@@ -437,7 +434,7 @@ class Story:
     @property
     def record(self) -> ExpectedSearch:
         """The search, of a defect or a finding, that gave the counterexample."""
-        return search_behind(self.found)
+        return expected_search_for(self.found)
 
 
 def all_explanations() -> tuple[Explanation, ...]:
@@ -446,22 +443,22 @@ def all_explanations() -> tuple[Explanation, ...]:
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
-    """Search in parallel for each explanation's counterexample, and yield each as a `Story`."""
+    """Search in parallel for each explanation's counterexample; yield each ready for display."""
     for index, made in map_in_workers(_search_story, chosen, workers):
         yield Story(chosen[index], *made)
 
 
 def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, Trace]:
-    """Search for an explanation's counterexample, and return the fields of its `Story`."""
-    trace = search(search_behind(found).build()).trace
+    """Search for an explanation's counterexample; return its display forms and its trace."""
+    trace = search(expected_search_for(found).build()).trace
     assert trace is not None, f"{found.name} is pinned to a trace"
-    story = story_of(found, trace)
+    story = build_story(found, trace)
     return story.told, story.svg, story.tables, trace
 
 
-def story_of(found: Explanation, trace: Trace) -> Story:
-    """Return the `Story` for an explanation whose counterexample is already known."""
-    record = search_behind(found)
+def build_story(found: Explanation, trace: Trace) -> Story:
+    """Return an explanation with its known counterexample as text, diagram and tables."""
+    record = expected_search_for(found)
     notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
     told = displayed_run(found, record, trace)
@@ -470,7 +467,7 @@ def story_of(found: Explanation, trace: Trace) -> Story:
     return Story(found, told, svg, state_tables(displayed_trace(scope_of(record), trace)), trace)
 
 
-def search_behind(found: Explanation) -> ExpectedSearch:
+def expected_search_for(found: Explanation) -> ExpectedSearch:
     """Return the `ExpectedSearch` whose counterexample an explanation shows."""
     assert found.shown_by is not None, f"{found.name} shows itself"
-    return record_of(found.shown_by)
+    return expectation_of(found.shown_by)

@@ -104,12 +104,13 @@ def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(
 def test_every_shipped_model_has_a_key_and_leaves_no_state_behind(copy):
     """In a process of its own, as pytest rewrites the assertions of what it imports."""
     program = """
-from checker.report.expectations import expected_records, record_of
+from checker.report.expectations import expectation_of, expected_records
 from checker.search.explore import search
 from checker.model.findings.assumptions import ASSUMPTIONS
 from checker.model.scopes.scopes import SCOPES
 from checker.model.scopes.parallel_searches import Job, Searches
-jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *map(record_of, ASSUMPTIONS))]
+assumed = map(expectation_of, ASSUMPTIONS)
+jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *assumed)]
 with Searches() as searches:
     print(sum(searches.cached_report(job) is not None for job in jobs))
     for job in jobs[::12]:
@@ -127,7 +128,7 @@ with Searches() as searches:
 def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
     program = (
         "from malachi_model.checker.prove.proof_run import *; asked = ProofSetup(1)\n"
-        "print(Proofs(asked, REFERENCE).kept('initially') is not None)\n"
+        "print(Proofs(asked, REFERENCE).cached_result('initially') is not None)\n"
         "prove_in_parallel(['initially'], asked, None, 1, lambda one: print(one.get(UNCACHED)))"
     )
 

@@ -41,7 +41,7 @@ def check(monkeypatch, capsys):
         monkeypatch.setattr(check_run, "SCOPES", [replace(it, level=Level.QUICK) for it in scopes])
         monkeypatch.setattr(check_run, "scope_named", {each.name: each for each in scopes}.get)
         monkeypatch.setattr(
-            expectations, "expected_records", lambda: [*map(expectations.record_of, records)]
+            expectations, "expected_records", lambda: [*map(expectations.expectation_of, records)]
         )
         code = run(["check", "--workers", "1", *arguments])
         return code, capsys.readouterr().out

@@ -63,7 +63,7 @@ def test_every_report_names_what_an_interrupt_left_unsearched(
         monkeypatch.setattr(REQUEST, "is_made", scope.name == f"s{scopes - 1}")
         return go(self, scope)
 
-    go, record = check_run.CheckRun.check_scope, expectations.record_of(defect_named("D01"))
+    go, record = check_run.CheckRun.check_scope, expectations.expectation_of(defect_named("D01"))
     offer(monkeypatch, *[counters(2, laws=(below(9),))] * scopes)
     monkeypatch.setattr(expectations, "expected_records", lambda: [record])
     monkeypatch.setattr(check_run.CheckRun, "search_in_parallel", lambda *_: None)
@@ -129,7 +129,7 @@ def test_a_world_without_any_batch_is_no_scope(command, capsys, golden):
 def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys, golden):
     model, search = counters(2, laws=(below(9),)), Job.search
     offer(monkeypatch, model, model, size=Size(9, 12, 4))
-    wrong = replace(expectations.record_of(defect_named("D02")), steps=1)
+    wrong = replace(expectations.expectation_of(defect_named("D02")), steps=1)
     monkeypatch.setattr(expectations, "expected_records", lambda: [wrong])
     monkeypatch.setattr(
         Job,

@@ -12,7 +12,7 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.prove import refuting as strength
 from malachi_model.checker.prove.refuting import REFUTED
-from malachi_model.checker.report.expectations import RecordResult, record_of
+from malachi_model.checker.report.expectations import RecordResult, expectation_of
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.exits import Exit
 from tests.support.schemas import validator
@@ -88,7 +88,7 @@ def test_who_catches_a_defect_is_one_of_four(
     defect: Defect, is_caught: bool, is_refuted: bool, expected: str
 ) -> None:
     trace = Trace({}, (), LawReport(defect.caught_by, "", "", "broken"))
-    caught = RecordResult(record_of(defect), trace if is_caught else None, 1)
+    caught = RecordResult(expectation_of(defect), trace if is_caught else None, 1)
 
     found = DefectComparison(caught, REFUTED["D09"] if is_refuted else None)
 

@@ -12,7 +12,7 @@ import pytest
 
 from malachi_model.checker.commands.core import findings, simulate_and_graph
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.mutants import exit_of
+from malachi_model.checker.commands.tools.mutants import exit_code_for
 from malachi_model.checker.conform.plugin import items
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.observe.logs.log_format import KINDS
@@ -203,7 +203,7 @@ def test_remedies_that_are_tried_nowhere_do_not_pass(monkeypatch, capsys):
 def test_mutants_pass_only_if_one_is_killed_or_all_survive_as_listed(chosen, change, code):
     sites = MutantSets(RESULT.sites.mutants, frozenset(), chosen)
 
-    assert exit_of(replace(RESULT, sites=sites, has_share=False, **change)) == code
+    assert exit_code_for(replace(RESULT, sites=sites, has_share=False, **change)) == code
 
 
 SKIPPING = """

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases import machine
 from malachi_model.checker.model.cases.recordings import Recording
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss, unknown_end_served
-from malachi_model.checker.model.findings.freedoms import READINGS, combine
+from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
 from tests.conform.test_conform_freedoms import judged
 from tests.support.recordings import path_of, written
 
@@ -50,34 +50,38 @@ EXPIRED = [*told(SEAL, successor(), DELETE), "refresh"]
 KEYS = ("a", "", "a")
 """After the first record, one of the other child, one of its own, and one of the other again."""
 RUNS = {
-    "guess_is_an_end": ["restart", f"produce_plan {RECORD}", MUTE],
-    "counter_set_under_a_head": [*AHEAD, f"forget_sealed {RANGE}, segment = {S0}, end_offset = 1"],
-    "counter_healed_under_a_head": [*AHEAD, f"apply_heal commands = [{SEAL}]"],
-    "heal_leaving_what_was_refused": [
+    "treat_guess_as_end": ["restart", f"produce_plan {RECORD}", MUTE],
+    "set_counter_after_refusal": [*AHEAD, f"forget_sealed {RANGE}, segment = {S0}, end_offset = 1"],
+    "set_counter_after_heal": [*AHEAD, f"apply_heal commands = [{SEAL}]"],
+    "heal_caching_only_successes": [
         *told(SEAL, DELETE),
         f'apply_heal commands = [["set_segment_replicas", {S0}, ["b2"]]]',
     ],
-    "sweep_believed": [*told(SEAL), *SWEEPING],
-    "sealed_head_named": [*told(SEAL), "put_cache", f"active_roll {RANGE}"],
-    "refusal_left_to_the_caller": [f"store_fence segment = {S0}", f"produce {RECORD}"],
-    "retired_head_kept": [*told('["seal_topic", "t"]'), "refresh"],
-    "unlisted_head_kept": EXPIRED,
-    "unlisted_head_kept cached_roll_kept": EXPIRED,
-    "no_head_without_replicas": [*SWEEPING, *told(SEAL, successor("[]"), DELETE), "refresh"],
-    "heads_follow_the_listing": [*told(f'["set_segment_replicas", {S0}, ["b2"]]'), "refresh"],
-    "whole_pages_asked": [
+    "request_rolls_unchecked": [*told(SEAL), *SWEEPING],
+    "roll_head_even_if_sealed": [*told(SEAL), "put_cache", f"active_roll {RANGE}"],
+    "produce_keeping_sealed_head": [f"store_fence segment = {S0}", f"produce {RECORD}"],
+    "keep_retired_heads": [*told('["seal_topic", "t"]'), "refresh"],
+    "keep_unlisted_heads": EXPIRED,
+    "keep_unlisted_heads keep_rolls_of_cached_heads": EXPIRED,
+    "keep_roll_if_head_lacks_replicas": [
+        *SWEEPING,
+        *told(SEAL, successor("[]"), DELETE),
+        "refresh",
+    ],
+    "copy_listed_replicas_to_heads": [*told(f'["set_segment_replicas", {S0}, ["b2"]]'), "refresh"],
+    "read_whole_pages": [
         *(f'produce topic = "t", records = [{{key = "{key}", value = "v"}}]' for key in KEYS),
         *told(f'["seal_segment", {S0}, 4, 160, 7]', SPLIT),
         "refresh",
         'read_consume range = ["t", 1], cursor = "start", max = 2',
     ],
-    "expired_start_listed": [
+    "report_expired_starts": [
         *told(SEAL, successor(), f'["seal_segment", {S1}, 1, 40, 8]', SPLIT, DELETE),
         "restart",
         consume(1),
     ],
-    "cursor_left": [*EXPIRED, consume(0)],
-    "waiting_for_ancestors": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
+    "keep_cursor_before_expired": [*EXPIRED, consume(0)],
+    "refuse_if_ancestor_unrecovered": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
 }
 """For each reading a run whose last call it changes."""
 BY_NAME = {each.function.__name__: each for each in READINGS}
@@ -113,12 +117,12 @@ def test_every_reading_has_a_run_and_a_freedom_that_names_its_calls():
 def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path):
     chosen = [BY_NAME[each] for each in names.split()]
     functions, case = tuple(each.function for each in chosen), case_of(RUNS[names])
-    runs = {op: operation_with(op, combine(functions)).run for op in chosen[0].calls}
+    runs = {op: operation_with(op, compose_rules(functions)).run for op in chosen[0].calls}
 
-    lines = recorded(case, combine(functions))
+    lines = recorded(case, compose_rules(functions))
     replayed = replay_paths([written(tmp_path, lines, "own")])
 
-    assert lines != recorded(case, combine(functions[:-1]))
+    assert lines != recorded(case, compose_rules(functions[:-1]))
     assert replayed.agree == len(WRITTEN) + len(RUNS[names])
     assert judged(of_text("own", case), **runs) is None
 

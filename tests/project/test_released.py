@@ -29,7 +29,7 @@ from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.links import parse_link
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
 from malachi_model.checker.tools.explorer.subjects import catalog
 from tests.support.releases import (
     DATA,
@@ -268,7 +268,7 @@ def test_every_released_link_leads_to_the_same_state():
     """The links are of lessons, random walks in scopes, counterexamples, cases and an event log."""
     today = {}
     for name, row in (expected(SECOND)["links"] | expected(THIRD)["links"]).items():
-        screen = screen_for(ScreenRequest(row["link"]))
+        screen = handle_request(ScreenRequest(row["link"]))
         today[name] = {
             "link": row["link"],
             "at": screen.at,

@@ -241,11 +241,11 @@ def test_a_damaged_file_is_not_taken_for_a_proof(text: str, tmp_path: Path) -> N
     proofs = Proofs(ProofSetup(1), REFERENCE)
     result, reason = proofs.prove_and_cache("initially")
     (file,) = tmp_path.rglob("verdicts/*")
-    assert (proofs.kept("initially"), reason) == (result, None)
+    assert (proofs.cached_result("initially"), reason) == (result, None)
 
     file.write_text(text)
 
-    assert proofs.kept("initially") is None
+    assert proofs.cached_result("initially") is None
 
 
 @pytest.mark.slow
@@ -282,7 +282,7 @@ def test_what_is_not_decided_is_not_kept() -> None:
     result, _ = proofs.prove_and_cache("f1 sweeps")
 
     assert result["unknown"] is not None
-    assert proofs.kept("f1 sweeps") is None
+    assert proofs.cached_result("f1 sweeps") is None
 
 
 def test_a_law_sees_the_same_field_by_field_as_at_once() -> None:

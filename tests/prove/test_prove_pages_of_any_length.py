@@ -12,7 +12,7 @@ from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.exact_pages import (
     IterationDoneError,
     iteration_obligation,
-    one_iteration,
+    patched_for_one_iteration,
 )
 from malachi_model.checker.prove.paths import Draw, ExcludedError, RandomDraw, using_draw
 from malachi_model.checker.prove.proof_run import counterexample_json
@@ -55,7 +55,7 @@ def in_turns(draw: Draw) -> tuple[object, object, int]:
     budget, page, count = Count(draw.integer("budget")), None, 1
     while True:
         try:
-            with one_iteration(page):
+            with patched_for_one_iteration(page):
                 found = machine.read_consume(scene.front, CHILD, cursor, budget, scene.store.read)
         except IterationDoneError as turned:
             page, count = turned.page, count + 1
@@ -158,7 +158,7 @@ def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
 def test_a_turn_leaves_the_reader_as_it_was() -> None:
     own = dict(vars(machine))
 
-    with one_iteration(None):
+    with patched_for_one_iteration(None):
         assert vars(machine)["_consume"] is not own["_consume"]
 
     assert vars(machine) == own

@@ -23,7 +23,7 @@ from malachi_model.checker.prove.proving import (
     Obligation,
     holds_in_state,
     model_for,
-    violated_in,
+    violated_invariants,
 )
 from malachi_model.checker.prove.refuting import (
     REFUTED,
@@ -324,8 +324,8 @@ def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
 def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
     parts = model_for(REFERENCE, 1).initial
 
-    assert violated_in(parts) == ()
-    assert violated_in({"f1": parts["f1"]}) == ()
+    assert violated_invariants(parts) == ()
+    assert violated_invariants({"f1": parts["f1"]}) == ()
     assert all(holds_in_state(law.__name__, parts) for law in LISTING_LAWS)
 
 

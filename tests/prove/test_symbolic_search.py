@@ -275,21 +275,21 @@ def at_most(bound: int, name: str = "n") -> Atom:
 def test_a_region_is_known_by_what_does_not_follow() -> None:
     regions = Regions((at_most(100),))
 
-    low = regions.narrowed(EVERYWHERE, at_most(10))
-    lower = regions.narrowed(low, at_most(5))
+    low = regions.narrow(EVERYWHERE, at_most(10))
+    lower = regions.narrow(low, at_most(5))
 
-    assert regions.narrowed(EVERYWHERE, at_most(200)) == EVERYWHERE
-    assert regions.narrowed(low, at_most(10).negated) == NOWHERE
+    assert regions.narrow(EVERYWHERE, at_most(200)) == EVERYWHERE
+    assert regions.narrow(low, at_most(10).negated) == NOWHERE
     assert regions.atoms[lower] == (at_most(5),)
-    assert regions.narrowed(EVERYWHERE, at_most(5)) == lower
+    assert regions.narrow(EVERYWHERE, at_most(5)) == lower
     assert regions.intersect(low, lower) == lower
 
 
 def test_a_region_is_covered_by_one_or_by_several_together() -> None:
     regions = Regions(())
-    low = regions.narrowed(EVERYWHERE, at_most(10))
-    high = regions.narrowed(EVERYWHERE, at_most(5).negated)
-    far = regions.narrowed(EVERYWHERE, at_most(20).negated)
+    low = regions.narrow(EVERYWHERE, at_most(10))
+    high = regions.narrow(EVERYWHERE, at_most(5).negated)
+    far = regions.narrow(EVERYWHERE, at_most(20).negated)
 
     assert regions.is_covered(far, (high,))
     assert regions.is_covered(EVERYWHERE, (low, high))
@@ -301,7 +301,7 @@ def test_the_integers_of_a_region_add_up_to_the_least() -> None:
     least = (at_most(6).negated, at_most(2, "m").negated)
     regions = Regions(least)
 
-    region = regions.narrowed(EVERYWHERE, Atom((("m", 1), ("n", 1)), "<=", 99, holds=False))
+    region = regions.narrow(EVERYWHERE, Atom((("m", 1), ("n", 1)), "<=", 99, holds=False))
 
     assert sum(regions.smallest_values(region).values()) == 100
     assert regions.smallest_values(EVERYWHERE) == {"m": 3, "n": 7}

@@ -15,7 +15,7 @@ from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.today import STATUSES, status_of
 from malachi_model.checker.report.exunit.elixir_files import HELPER
 from malachi_model.checker.report.exunit.elixir_steps import NoHelperError, body_lines, elixir_term
-from malachi_model.checker.report.exunit.todays_runs import shortest_run
+from malachi_model.checker.report.exunit.todays_runs import find_harmful_run
 from tests.support.shared_searches import shared_with_commands
 
 pytestmark = pytest.mark.slow
@@ -161,12 +161,12 @@ def test_nothing_is_written_without_a_test_or_with_another_mode(tmp_path, given,
 
 
 def test_a_step_that_the_helper_cannot_do_is_not_left_out():
-    found = shortest_run(STATUSES["F15"].scope)
+    found = find_harmful_run(STATUSES["F15"].scope)
     first, *others = found.moments
     faulty = first._replace(task=first.task._replace(fault="the answer is lost"))
 
     for unsayable in (
-        shortest_run(STATUSES["F72"].scope),
+        find_harmful_run(STATUSES["F72"].scope),
         replace(found, moments=(faulty, *others)),
     ):
         with pytest.raises(NoHelperError):

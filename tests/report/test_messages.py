@@ -10,11 +10,11 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import hole_of
-from malachi_model.checker.report.messages import Message, steps_of
-from malachi_model.checker.report.sequence_diagrams import diagram_of_trace, sequence_diagram
+from malachi_model.checker.report.messages import Message, replay_steps
+from malachi_model.checker.report.sequence_diagrams import diagram_of_trace, sequence_mermaid
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Move
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
 from tests.support.diagram_grammar import faults_of
 from tests.support.traces_by_hand import taken
 
@@ -43,7 +43,7 @@ def test_the_worst_bug_shows_the_refusal_the_wrong_view_and_the_second_primary()
         ("f2", "client", '"b0" acknowledged'),
     ]
     assert "on b2 (the control plane has: active from 0 on b1)" in scene.steps[2].messages[3].text
-    assert faults_of(sequence_diagram(scene, ["the end"])) == []
+    assert faults_of(sequence_mermaid(scene, ["the end"])) == []
 
 
 def test_pages_that_continue_one_another_share_a_request_and_an_answer():
@@ -100,7 +100,7 @@ def test_a_broker_that_was_not_asked_gives_no_answer():
 def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
     names = ("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
 
-    _, reaches, answered = steps_of(*taken("faults", [(each, None) for each in names]))
+    _, reaches, answered = replay_steps(*taken("faults", [(each, None) for each in names]))
 
     assert arrows(reaches) == [("f1", "b3", 'append "f1.1.1" to r0.s0')]
     assert arrows(answered) == [("b3", "f1", "stored, last offset 0")]
@@ -116,7 +116,7 @@ def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(
 
 
 def test_a_lost_answer_is_shown_as_lost():
-    (step,) = steps_of(*taken("faults", [("f1.1 opens unheard", None)]))
+    (step,) = replay_steps(*taken("faults", [("f1.1 opens unheard", None)]))
 
     assert step.messages[1] == Message("loses", PLANE, "f1", "the answer is lost")
     assert [*step.lines()] == [
@@ -135,7 +135,7 @@ def test_a_lost_request_gets_no_answer(fault, receiver):
     ((label, values),) = step.rule(*(model.initial[each] for each in step.reads))
     move = Move(step.name, label, dict(zip(step.writes, values, strict=True)))
 
-    (shown,) = steps_of(model, replace(trace, initial=model.initial, moves=(move,)))
+    (shown,) = replay_steps(model, replace(trace, initial=model.initial, moves=(move,)))
 
     assert [it.receiver for it in shown.messages if it.kind == "loses"] == [receiver]
     assert receiver not in [each.sender for each in shown.messages]
@@ -148,7 +148,7 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
     model = scripted_model("expired", script, 0, REFERENCE)
     trace = search(model).trace
 
-    *earlier, audit = steps_of(model, trace)
+    *earlier, audit = replay_steps(model, trace)
 
     assert trace.moves[-1].label.count(" / ") > 1
     assert audit.label == f"the audit fails: {trace.moves[-1].label.split(' / ')[-1]}"
@@ -160,10 +160,10 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
 
 
 def test_the_explorer_shows_the_messages_the_mark_and_the_diagram_so_far():
-    screen = screen_for(ScreenRequest("F60", at=3, draw=True))
+    screen = handle_request(ScreenRequest("F60", at=3, draw=True))
 
     assert screen.messages == [*diagram_of_finding("F60").steps[2].lines()]
     assert screen.flags == {3: "⚠ opens the hole refused-command"}
     assert "segment_exists" in screen.diagram
     assert "things settle" not in screen.diagram
-    assert not screen_for(ScreenRequest("F60", at=3)).diagram
+    assert not handle_request(ScreenRequest("F60", at=3)).diagram

@@ -62,7 +62,7 @@ def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(
     root = ET.fromstring(committed("life-of-segment.svg"))  # noqa: S314 - our own
 
     assert committed("life-of-segment.dot") == graph.dot
-    assert root.get("data-drawn") == graph.mark
+    assert root.get("data-drawn") == graph.content_hash
     assert root.findtext(f"{SVG}title") == graph.title
     assert root.findtext(f"{SVG}desc") == graph.description
 

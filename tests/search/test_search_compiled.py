@@ -359,11 +359,11 @@ import sys
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 options = Options(engine="compiled", plain_states=20, workers=int(sys.argv[1]))
 report = search(fencecore(2, 2, 2, has_defect=True), options=options)
 print(report.engine, report.states, report.transitions, report.rule_calls)
-print(story(report.trace))
+print(format_trace(report.trace))
 """
 
 

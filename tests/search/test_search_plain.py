@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
@@ -61,7 +61,7 @@ def test_a_law_that_the_initial_state_breaks_needs_no_step(golden) -> None:
     assert report.trace is not None
     assert report.trace.moves == ()
     assert report.states == 1
-    golden("check", story(report.trace), "below_0")
+    golden("check", format_trace(report.trace), "below_0")
 
 
 def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
@@ -192,16 +192,16 @@ def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
-    golden("check", story(trace, "malachi-model check counters"))
+    golden("check", format_trace(trace, "malachi-model check counters"))
 
 
 TOLD = """
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 report = search(fencecore(2, 2, 2, has_defect=True))
 print(report.states, report.transitions, report.rule_calls)
-print(story(report.trace))
+print(format_trace(report.trace))
 """
 
 

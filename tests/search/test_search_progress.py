@@ -10,7 +10,7 @@ import networkx as nx
 import pytest
 
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Accepting, Model, Outcome, ProgressGoal, Step
 from malachi_model.checker.search.progress import check_progress
@@ -25,7 +25,7 @@ from tests.support.toy_models import diners, locked_box, relay
 def told(report: Report) -> str:
     """Answer the story of a report that has a trace."""
     assert report.trace is not None
-    return story(report.trace)
+    return format_trace(report.trace)
 
 
 def verdicts(report: Report) -> dict[str, str]:

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.simulation import (
@@ -202,10 +202,10 @@ def test_a_shrunk_run_is_as_short_as_the_search_says_where_there_is_one_way() ->
 TOLD = """
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.simulation import simulate
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 report = simulate(fencecore(2, 2, 2, has_defect=True), walks=50, steps=200, seed=5)
 print(report.walks, report.steps, report.walked)
-print(story(report.trace))
+print(format_trace(report.trace))
 """
 
 
@@ -230,4 +230,4 @@ def test_a_seed_walks_the_way_it_always_walked() -> None:
 
     assert (report.walks, report.steps, report.walked) == (1, 27, 27)
     assert report.trace is not None
-    assert story(report.trace).startswith(" 1. 0 goes up\n      left: 0 -> 1\n 2.")
+    assert format_trace(report.trace).startswith(" 1. 0 goes up\n      left: 0 -> 1\n 2.")

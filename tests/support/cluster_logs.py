@@ -261,7 +261,7 @@ def endless_log(segments):
         one, start = SegmentId(root, number), HIGH + number
         cluster.apply(RegisterSegment(root, one, BROKERS[:1], start))
         log = store.append(store.Log(start), (Record(None, b"old"),))[0]
-        cluster.put("copy", one, "b1", store.fence(log)[0])
+        cluster.set_copy("copy", one, "b1", store.fence(log)[0])
         cluster.apply(SealSegment(one, 1, 42, 0))
     open_frontends(cluster)
     cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow

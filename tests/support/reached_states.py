@@ -188,7 +188,7 @@ def judge_search(name, **settings):
 
     @cache
     def judge_node(past, node):
-        *fronts, control, disks, _, callers = space.stepper.parts_of(node)
+        *fronts, control, disks, _, callers = space.stepper.decode_state(node)
         past = step(past, control, disks)
         judge_cluster(past, control, disks)
         for front in fronts:

@@ -12,7 +12,7 @@ from tests.support.sharing import shared
 
 BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
 
-shortest_run = shared(todays_runs.shortest_run)
+shortest_run = shared(todays_runs.find_harmful_run)
 
 
 @shared
@@ -30,6 +30,6 @@ def shared_with_commands():
 
     with (
         patch.object(Searches, "cached_report", cached),
-        patch("malachi_model.checker.commands.core.findings.shortest_run", shortest_run),
+        patch("malachi_model.checker.commands.core.findings.find_harmful_run", shortest_run),
     ):
         yield

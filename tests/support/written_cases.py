@@ -13,14 +13,14 @@ from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.sequence_diagrams import (
     diagram_of_trace,
-    sequence_diagram,
+    sequence_mermaid,
     sequence_svg,
 )
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.tools.explorer import subjects
 from malachi_model.checker.tools.explorer.links import parse_link
 from malachi_model.checker.tools.explorer.open_run import Walk
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
 from tests.support.diagram_grammar import faults_of
 
 
@@ -34,7 +34,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     assert scope is not None
     case = parse(written(case_of(trace, world, scope.show, "case")))
     scene = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
-    assert faults_of(sequence_diagram(scene, ["the end"])) == []
+    assert faults_of(sequence_mermaid(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
     is_moved = any(" moves to a new " in each.label for each in trace.moves)
@@ -51,7 +51,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
 def assert_explorer_plays(name: str, trace: Trace) -> None:
     """The link to a defect or a finding leads through the states that the search found."""
     with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
-        screen = screen_for(ScreenRequest(name, at=len(trace.moves)))
+        screen = handle_request(ScreenRequest(name, at=len(trace.moves)))
     walk, shown = Walk(parse_link(screen.link)), screen.sides[0].violations[0]
     assert walk.notices == []
     assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]

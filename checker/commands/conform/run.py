@@ -199,7 +199,7 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 
 
 def limit_option(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
-    """Return an integer click option, limited by `configuration.BOUNDS`, with the help `said`."""
+    """Return an integer option with the range in `configuration.BOUNDS` and the help `said`."""
     name = f"--{option.replace('_', '-')}"
     bounded = configuration.bounded_type(option)
     return click.option(name, type=bounded, default=default, show_default=True, help=said)
@@ -303,7 +303,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     mismatch; 2 the adapter did not start, or an option or file is wrong; 3 the adapter lacks calls
     that scenarios need, or none passed; 4 interrupted; 5 a selection matches no scenario.
     """
-    asked = collect_options(with_configuration(given))
+    asked = collect_options(with_configured_options(given))
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
         flush_stdout()
@@ -551,7 +551,7 @@ def start_error(error: StartError, summary: Summary | None = None) -> CommandErr
 def play_scenarios(
     asked: RunOptions, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
-    """Yield each scenario's index and result, played on `bench` or on workers that call `make`."""
+    """Play the scenarios, on `bench` or in workers; yield each one's index and result."""
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):
@@ -569,7 +569,7 @@ def today() -> date:
 DEFAULT = Path("malachi-conform.toml")
 
 
-def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
+def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
     """Return the options, filled in from the configuration file where they were not given.
 
     `config` is the file that applies, and `folder` is the working directory of its program.

@@ -31,11 +31,7 @@ from malachi_model.checker.support.shards import Shard
     help="Search every scope. It takes hours.",
 )
 @click.option(
-    "-x",
-    "--fail-fast",
-    "is_fail_fast",
-    is_flag=True,
-    help="Stop at the first broken invariant.",
+    "-x", "--fail-fast", "is_fail_fast", is_flag=True, help="Stop at the first broken invariant."
 )
 @options.repair_options
 @options.int_option("--max-states", said="Stop a scope after about this many states.")
@@ -170,7 +166,7 @@ def check(
     run.is_brief = form == "text" and not (is_verbose or junit or is_fail_fast)
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
     run.seeds = range(0) if is_limited else check_run.seeds_for(level or Level.QUICK, repairs)
-    chosen = run.share_of(chosen)
+    chosen = run.claim_share(chosen)
     try:
         run.search_all(chosen)
     except BaseException:
@@ -193,7 +189,7 @@ def check(
 
 
 def refuse_nonsymbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:
-    """For `--data symbolic`, reject any option set in `asked`, and search options like --spill."""
+    """Raise UsageError for an option that is set and cannot go with `--data symbolic`."""
     names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
     for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():
         if value:

@@ -13,7 +13,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.citations import implementers, place_of_invariant
 from malachi_model.checker.report.counterexamples import trace_report
 from malachi_model.checker.report.expectations import DefectsAndFindings
-from malachi_model.checker.report.run_harm import harm_in
+from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
@@ -56,7 +56,7 @@ def junit_report(
         changes = [junit_failure(each, "changed") for each in change_messages(scope, report)]
         results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
         size = junit_case(AS_RECORDED, scope.name, *results, seconds=report.seconds)
-        suites[scope.name] = [*(_invariant_case(scope, report, law) for law in report.laws), size]
+        suites[scope.name] = [*(_invariant_test(scope, report, law) for law in report.laws), size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
@@ -70,8 +70,7 @@ def junit_report(
     return ci_formats.junit_xml(suites)
 
 
-def _invariant_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
-    """Return the JUnit test case for one invariant in one scope."""
+def _invariant_test(scope: Scope, report: Report, law: LawReport) -> TestCase:
     case, trace = junit_case(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
         text = (
@@ -108,7 +107,7 @@ def markdown_summary(
     for broken in check_report.broken_invariants(searched):
         law, command = broken.law, broken.scope.command
         yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
-        yield escape(f"{_rule_sentence(law)} Harm: {harm_in(broken.scope, broken.trace)}")
+        yield escape(f"{_rule_sentence(law)} Harm: {describe_harm(broken.scope, broken.trace)}")
         yield from ("", "```text", trace_report(broken.scope, broken.trace, command), "```")
     changed = [
         (scope, each) for scope, report in searched for each in change_messages(scope, report)

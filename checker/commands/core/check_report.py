@@ -14,13 +14,13 @@ from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.counterexamples import (
     displayed_trace,
+    steps_without_messages,
     trace_json,
     trace_report,
-    unexplained_steps,
 )
-from malachi_model.checker.report.edit_effects import Effect, first_effect
-from malachi_model.checker.report.messages import steps_of
-from malachi_model.checker.report.run_harm import harm_in
+from malachi_model.checker.report.edit_effects import Effect, first_changed_step
+from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.expectations import DefectsAndFindings
 
 
-def size_problem(scope: Scope, report: Report) -> str | None:
+def size_mismatch(scope: Scope, report: Report) -> str | None:
     """Describe how a fully searched scope differs from its recorded size, or return None."""
     if scope.size is None or report.is_reduced:
         return None
@@ -59,7 +59,7 @@ def recorded_mismatch(scope: Scope, report: Report) -> str | None:
     It may differ in its size, in how often invariants were checked, or in which invariants never
     apply.
     """
-    size = size_problem(scope, report)
+    size = size_mismatch(scope, report)
     counts = count_problem(scope, report, is_resized=size is not None)
     found = [size, *coverage_problems(scope, report), counts]
     return "; ".join(each for each in found if each is not None) or None
@@ -85,9 +85,9 @@ def verdict_of(report: Report) -> str:
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
-    """Return the report of an ad hoc scope as `holds`, not `broken`, if no invariant broke.
+    """Return the report as `holds` if the scope has no recorded size and no invariant broke.
 
-    Such a scope has no recorded size, and may be too small to reach each goal state and to fire
+    Such an ad hoc scope may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
     """
     fails = any(law.verdict == "broken" for law in report.laws)
@@ -97,7 +97,7 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a line per invariant, known hole and goal, and per rule not firing as declared."""
+    """Yield a line for each invariant, known hole and goal, and each wrongly dead or live rule."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (
@@ -119,7 +119,7 @@ def with_findings(verdict: str, findings: Sequence[str]) -> str:
 
 
 def cases_note(law: LawReport) -> str:
-    """Return a phrase with the number of cases in which an invariant was checked."""
+    """Return `: N cases` for how often an invariant was checked; "" if that was not counted."""
     return "" if law.cases is None else f": {counted(law.cases, 'case')}"
 
 
@@ -139,7 +139,7 @@ def precondition_note(scope: Scope, law: LawReport) -> str:
 
 
 def states_phrase(goal: GoalReport) -> str:
-    """Return a phrase with the number of states that satisfy a reachability goal."""
+    """Return `: in N states` for the states that reach a goal; "" if none were counted."""
     if not goal.states:
         return ""
     return f": in {'' if goal.is_all else 'at least '}{counted(goal.states, 'state')}"
@@ -382,7 +382,7 @@ def recorded_change_lines(
 
 
 def change_messages(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how a scope differs from its recorded results, unless an invariant is broken in it."""
+    """Yield how a scope differs from its recorded results; nothing if it has a counterexample."""
     if report.trace is not None:
         return
     problem = recorded_mismatch(scope, report)
@@ -410,7 +410,7 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
-    effect = first_effect(scope, first.trace, edits.since_last_commit())
+    effect = first_changed_step(scope, first.trace, edits.since_last_commit())
     steps, is_abridged = _counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
@@ -418,7 +418,7 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
     yield wrap_sentence(f"Rule: {sentence}", "  ")
-    yield wrap_sentence(f"Harm: {harm_in(scope, first.trace)}", "  ")
+    yield wrap_sentence(f"Harm: {describe_harm(scope, first.trace)}", "  ")
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
     yield from known_finding_hint(scope, law.name) if scope.size is None else ()
@@ -436,7 +436,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
-    """Yield the definitions that differ from the last commit, those named in `first` first."""
+    """Yield a line that names the definitions edited since the last commit, led by `first`."""
     found = sorted(edits.since_last_commit(), key=lambda each: each.name not in first)
     if found:
         places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]
@@ -451,7 +451,7 @@ def _counterexample_lines(
 
     The step of `effect` is marked.
     """
-    steps, trace = steps_of(scope.build(), trace), displayed_trace(scope, trace)
+    steps, trace = replay_steps(scope.build(), trace), displayed_trace(scope, trace)
     states = [trace.initial, *(move.parts for move in trace.moves)]
     changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
@@ -575,4 +575,4 @@ def symbolic_lines(
     if report.trace is not None:
         yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
         again = f"malachi-model check --data symbolic {scope.name}"
-        yield trace_report(scope, report.trace, again, unexplained_steps(report.trace))
+        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))

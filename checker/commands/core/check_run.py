@@ -62,7 +62,7 @@ VERDICTS = {
 
 
 def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
-    """Validate and return a model's search options, and create any checkpoint folder."""
+    """Return a model's search options, or raise CommandError; create any checkpoint folder."""
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:
@@ -242,7 +242,7 @@ class CheckRun:
             found["random runs"] = [f"{len(self.seeds) - self.sampled.tally.runs} seeds"]
         return {kind: names for kind, names in found.items() if names}
 
-    def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
         return tuple(scopes)
 
@@ -252,20 +252,20 @@ class CheckRun:
         return moderate if len(moderate) > 1 else []
 
     def records(self) -> "list[ExpectedSearch]":
-        """Return the defects and findings that this run searches."""
+        """Return the recorded defects and findings that this run searches again."""
         if not self.has_records:
             return []
         from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
 
         return expected_records()
 
-    def results_of(
+    def run_searches(
         self,
         scopes: Sequence[Scope],
         records: "Sequence[ExpectedSearch]" = (),
         samples: "Sequence[Sample]" = (),
     ) -> Generator[tuple[int, Any], None, None]:
-        """Yield the report of each search and the tally of each sample, as soon as it ends.
+        """Run searches and samples (batches of random runs); yield each result as it ends.
 
         Each comes with its index in `scopes + records + samples`.
         """
@@ -284,13 +284,13 @@ class CheckRun:
         records = self.records()
         samples = self.samples() if scopes or records else []
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
-            playing = self.remote_playing()
+            playing = self.remote_player()
             self.search_in_parallel(self.parallel_scopes(scopes), [] if playing else samples)
             if REQUEST.is_made:  # what has finished is reported
                 scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
-            is_done = all(self.check_scope(each) for each in scopes if self.is_wanted(each))
+            is_done = all(self.check_scope(each) for each in scopes if self.should_check(each))
             if samples and not any(report.trace for _, report in self.reports):
-                self.report_random_runs(samples, playing)
+                self.finish_random_runs(samples, playing)
             else:
                 self.sampled = None
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
@@ -301,7 +301,7 @@ class CheckRun:
                 self.locate_size_change()
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
-        """Search scopes, the smallest first, and play samples between them; store the results.
+        """Search scopes, the smallest first, and play batches of random runs; store results.
 
         Scopes that grow far past their recorded sizes are searched at the end, and only if no
         invariant is broken.
@@ -318,16 +318,16 @@ class CheckRun:
             self.collect_results([] if self.is_broken else grown, [])
 
     def collect_results(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
-        """Store the results of scopes and samples as they come, and show the first violation.
+        """Run the searches and random runs, store their results, and show the first violation.
 
         A violation ends the work if there are samples, or with `--fail-fast`.
         """
         if REQUEST.is_made or not (scopes or samples):
             return
-        with closing(self.results_of(scopes, samples=samples)) as answers:
+        with closing(self.run_searches(scopes, samples=samples)) as answers:
             for done, (at, result) in enumerate(answers, 1):
                 if at >= len(scopes):
-                    self.take_tally(at - len(scopes), result)
+                    self.record_tally(at - len(scopes), result)
                 elif result.stopped_by == "max_states" and self.max_states is None:
                     self.overgrown.add(scopes[at].name)
                 else:
@@ -346,8 +346,8 @@ class CheckRun:
             said = "an invariant is broken. The search goes on; Ctrl-C or -x ends it here."
             complain(said, check_report.first_violation_lines(*found))
 
-    def is_wanted(self, scope: Scope) -> bool:
-        """Return whether a scope has a report, or is to be searched in spite of any violation."""
+    def should_check(self, scope: Scope) -> bool:
+        """Return whether a scope has a report already, or no violation cancels its search."""
         is_dropped = self.is_fail_fast or scope.name in self.overgrown
         return scope.name in self.ahead or not (is_dropped and self.is_broken)
 
@@ -355,41 +355,41 @@ class CheckRun:
         """Search the defects and findings, and store their results in `expected`."""
         from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
 
-        self.expected = split_results(records, dict(self.results_of([], records)))
+        self.expected = split_results(records, dict(self.run_searches([], records)))
         self.exits.extend(self.expected.exits)
 
     def samples(self) -> "list[Sample]":
-        """Return the random runs of this check, which use the repaired protocol, as samples."""
+        """Return this check's random runs of the repaired protocol, divided into batches."""
         if not self.seeds:
             return []
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-        return random_runs.samples_of(random_runs.REPAIRED, self.seeds)
+        return random_runs.make_samples(random_runs.REPAIRED, self.seeds)
 
-    def take_tally(self, index: int, tally: "Tally") -> None:
-        """Store the result of a sample; once the first failing run is known, shrink it."""
+    def record_tally(self, index: int, tally: "Tally") -> None:
+        """Store the result of a batch of runs; once the first failing run is known, shrink it."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         self.tallies[index] = tally
         if random_runs.is_failure_settled(self.tallies):
-            self.judge_random_runs(random_runs.total_of(self.tallies))
+            self.judge_random_runs(random_runs.sum_tallies(self.tallies))
 
     def judge_random_runs(self, tally: "Tally") -> "Sampled":
         """Store and return the result of all random runs; search one that fails as a scope."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         sampled = random_runs.Sampled(random_runs.REPAIRED, tally, tally.runs == len(self.seeds))
-        if (failure := sampled.failure()) is not None:
+        if (failure := sampled.shrink_failure()) is not None:
             self.failed_run = failure, sampled.confirm(failure, self.folder)
         self.sampled = sampled
         return sampled
 
-    def report_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
-        """Add the random runs to the results; with `playing`, play them elsewhere first."""
+    def finish_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
+        """Record the random runs' exit code and any failure; play them first if `playing`."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         if playing is None or REQUEST.is_made:
-            sampled = self.sampled or self.judge_random_runs(random_runs.total_of(self.tallies))
+            sampled = self.sampled or self.judge_random_runs(random_runs.sum_tallies(self.tallies))
         else:
             sampled = self.judge_random_runs(random_runs.play_all(samples, playing))
         if self.failed_run is not None:
@@ -399,8 +399,8 @@ class CheckRun:
         elif not sampled.is_complete:
             self.exits.append(Exit.UNFINISHED)
 
-    def remote_playing(self) -> "Playing | None":
-        """Return None: the random runs are played here. `SharedRun` overrides this."""
+    def remote_player(self) -> "Playing | None":
+        """Return the function that plays random runs on remote workers; here always None."""
         return None
 
     def require_evidence(self, scopes: Sequence[Scope]) -> None:
@@ -414,11 +414,11 @@ class CheckRun:
                 self.exits.append(Exit.UNDETERMINED)
 
     def locate_size_change(self) -> None:
-        """Store in `seen` the first new and missing states of the smallest resized scope, if any.
+        """Find the first new and missing states of the smallest resized scope; store them.
 
         That takes seconds, so the verdict is announced first.
         """
-        resized = [each for each in self.reports if check_report.size_problem(*each)]
+        resized = [each for each in self.reports if check_report.size_mismatch(*each)]
         if not resized:
             return
         from malachi_model.checker.tools.compare import changed_sizes  # noqa: PLC0415 - slow to import
@@ -453,7 +453,7 @@ class CheckRun:
         is_asked = (
             self.is_recording
             or not scope.size
-            or (self.is_named and not check_report.size_problem(scope, report))
+            or (self.is_named and not check_report.size_mismatch(scope, report))
         )
         has_faults = naming.is_fixed_script(scope.name) or naming.is_one_run(scope.name)
         if is_asked and report.verdict == "holds" and has_faults:
@@ -471,9 +471,9 @@ class CheckRun:
         self.save_counterexamples(scope, report)
         if scope.name not in self.ahead and scope.size and not scope.is_moderate:
             self.show_first_violation((scope, report))
-        self.exits.append(self.exit_of(scope, report))
+        self.exits.append(self.exit_code_for(scope, report))
         if self.form == "text" and self.prints_at_once(scope):
-            for line in self.details(scope, report):
+            for line in self.detail_lines(scope, report):
                 output.say(line)
             output.flush_stdout()
         if report.stopped_by == "interrupt":
@@ -485,7 +485,7 @@ class CheckRun:
         """Return whether a scope's result is printed as soon as its search ends."""
         return self.is_named
 
-    def exit_of(self, scope: Scope, report: Report) -> Exit:
+    def exit_code_for(self, scope: Scope, report: Report) -> Exit:
         """Return the exit code for the search of one scope."""
         if report.verdict == "broken" or check_report.recorded_mismatch(scope, report) is not None:
             return Exit.BROKEN
@@ -503,8 +503,8 @@ class CheckRun:
             named = (name, scope.sentence, Setup(scope.name))
             save_trace(self.folder, SavedTrace(*named, scope.build(), scope, trace))
 
-    def report_of(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope. If it was not searched yet, search it now."""
+    def find_or_search(self, scope: Scope, show: Show | None) -> Report:
+        """Return a scope's report: an earlier or cached one, or else that of a new search."""
 
         def run_search(model: Model) -> Report:
             """Search a model with the limits and options of this run."""
@@ -531,7 +531,7 @@ class CheckRun:
         Audit its model and find further counterexamples, if the user asked for that.
         """
         complaints = audit(scope.build()) if self.is_audited else None
-        report = self.report_of(scope, show)
+        report = self.find_or_search(scope, show)
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)
         traces: tuple[Trace, ...] = ()
         if report.trace is not None and self.most_traces > 1:
@@ -539,7 +539,7 @@ class CheckRun:
         self.seen[scope.name] = check_report.ExtraAnalyses(complaints, traces)
         return check_report.with_milder_verdict(scope, report)
 
-    def details(self, scope: Scope, report: Report) -> Iterator[str]:
+    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
         """Yield the text report of one scope."""
         return detail_lines(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
 
@@ -589,7 +589,7 @@ class CheckRun:
         for seen in self.seen.values():
             yield from ("", *seen.difference, "") if seen.difference else ()
 
-    def totals(self) -> str:
+    def totals_line(self) -> str:
         """Return the line with the verdict, and the numbers of scopes, states and invariants."""
         totals = [counted(len(self.reports), "scope")]
         totals += [counted(sum(report.states for _, report in self.reports), "state")]
@@ -620,7 +620,7 @@ class CheckRun:
                 () if has_rows else ("A row for each scope:         malachi-model check -v", "")
             )
         elif self.display_verdict == "changed" and any(
-            check_report.size_problem(*each) for each in self.reports
+            check_report.size_mismatch(*each) for each in self.reports
         ):
             names = [scope.name for scope, _ in self.reports if self.is_named]
             command = " ".join(["malachi-model check", *names, "--record"])
@@ -638,7 +638,7 @@ class CheckRun:
             yield from (f"not judged: {law}" for law in scope.without)
         if self.display_verdict == "changed":
             yield from check_report.edit_lines()
-        yield self.totals()
+        yield self.totals_line()
         yield from self.notices()
         is_alone = self.is_named and len(self.reports) == 1
         yield from check_report.failure_lines(
@@ -684,11 +684,11 @@ class SymbolicRun(CheckRun):
         """Return True: each result is printed as soon as its search ends."""
         return True
 
-    def exit_of(self, _scope: Scope, report: Report) -> Exit:
+    def exit_code_for(self, _scope: Scope, report: Report) -> Exit:
         """Return the exit code for one search; there is no recorded size to compare."""
         return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
 
-    def details(self, scope: Scope, report: Report) -> Iterator[str]:
+    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
         """Yield the text report of one scope, with each invariant if details were requested."""
         is_whole = self.is_verbose or self.is_named
         return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)

@@ -50,7 +50,7 @@ def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> s
 def passed_lines(
     searched: Searched, expected: "DefectsAndFindings | None", sampled: Sequence[str] = ()
 ) -> Iterator[str]:
-    """Yield the summary of a check that passed: what was searched, and then the lines `sampled`."""
+    """Yield the summary of a check that passed; `sampled` are the lines on its random runs."""
     breaches = known_violations(searched, expected)
     holes = holes_causing(breaches)
     losing = holes_causing({(law, name) for law, name in breaches if law in LOSSES})

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.options import Format, format_option, out_op
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.harms import find_harm, why_harmless
 from malachi_model.checker.report import expectations
-from malachi_model.checker.report.expectations import RecordResult, record_of, select_named
+from malachi_model.checker.report.expectations import RecordResult, expectation_of, select_named
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.output import complain, say, write_json
 from malachi_model.checker.support.processes import cores, map_in_workers
@@ -88,7 +88,7 @@ def defects(  # noqa: C901 - one case for each option
         show = necessity_report.report_necessity if is_only else necessity_report.report_negations
         return necessity_report.rewrite_necessity() if is_looking else show(names, form)
     searched = expectations.search_recorded(
-        [record_of(each) for each in select_named("defect", names, DEFECTS, defect_named)]
+        [expectation_of(each) for each in select_named("defect", names, DEFECTS, defect_named)]
     )
     expectations.save_counterexamples(searched.caught, folder)
     if is_compared:
@@ -106,7 +106,7 @@ def defects(  # noqa: C901 - one case for each option
     elif is_compared:
         strength.print_comparisons(compared)
     else:
-        expectations.write_text(searched.caught, is_told=bool(names))
+        expectations.print_results(searched.caught, is_told=bool(names))
         total = counted(len(searched.caught), "defect")
         say(f"{total}, {counted(len(searched.missed), 'survivor')}")
     return worst([searched.exit, *(Exit.BROKEN for each in compared if each.is_weaker)])
@@ -124,7 +124,7 @@ def search_for_harm(names: Sequence[str], folder: Path | None, form: Format) -> 
             continue
         scope, trace = harm
         shown = replace(defect, scope=scope, caught_by=trace.law.name, steps=len(trace.moves))
-        caught.append(RecordResult(replace(record_of(shown), options=" --harm"), trace, 0))
+        caught.append(RecordResult(replace(expectation_of(shown), options=" --harm"), trace, 0))
     expectations.save_counterexamples(caught, folder)
     survivors = [name for name, reason in harmless.items() if not reason]
     stale = [each.name for each in chosen if why_harmless(each) and each.name not in harmless]
@@ -137,7 +137,7 @@ def search_for_harm(names: Sequence[str], folder: Path | None, form: Format) -> 
             {"defects": rows, "harmless": harmless, "survivors": survivors, "unsearched": []},
         )
     else:
-        expectations.write_text(caught, is_told=bool(names))
+        expectations.print_results(caught, is_told=bool(names))
         for name, reason in harmless.items():
             say(f"{name} shows no harm: {reason or 'AND NO REASON IS LISTED in harms.toml'}")
         say(f"{counted(len(chosen), 'defect')}, harm shown for {len(caught)}")

@@ -28,13 +28,13 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
 from malachi_model.checker.report.bug_reports import bug_report, run_lines
 from malachi_model.checker.report.checklist import checklist
-from malachi_model.checker.report.expectations import RecordResults, write_text
+from malachi_model.checker.report.expectations import RecordResults, print_results
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
-from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, shortest_run
+from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, find_harmful_run
 from malachi_model.checker.report.hole_overview import (
     SUBJECTS,
     all_descriptions,
-    description,
+    description_lines,
     plan_lines,
     planned_repairs,
     table_lines,
@@ -107,7 +107,7 @@ def findings(
     one. That takes about 10 seconds on two cores.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
-    require_alone(modes, has_others=any((is_account, are_closed, is_whole, folder, form == "json")))
+    forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder, form == "json")))
     if is_plan or is_issue:
         return show_plan(names) if is_plan else show_bug_report(names)
     if is_account:
@@ -124,7 +124,7 @@ def findings(
     statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
     if tests is not None:
         return write_exunit_tests(statuses, tests)
-    searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
+    searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs = {} if searched.unsearched else search_with_todays_callers(statuses)
     code = worst([searched.exit, Exit.BROKEN if runs is None else Exit.OK])
     expectations.save_counterexamples(searched.caught, folder)
@@ -136,21 +136,21 @@ def findings(
     if not names:
         say("\n".join((*table_lines(), *(all_descriptions() if is_whole else ()))))
     for subject in subjects:
-        show_subject(subject, runs or {})
+        show_bug_or_hole(subject, runs or {})
     show_findings(names, searched, is_whole=is_whole)
     return code
 
 
-def require_alone(modes: Mapping[str, bool], *, has_others: bool) -> None:
+def forbid_mixing(modes: Mapping[str, bool], *, has_others: bool) -> None:
     """Raise CommandError if one of the options in `modes` is given with any other option."""
     given = [option for option, is_given in modes.items() if is_given]
     if given and (has_others or given[1:]):
         raise CommandError(f"{given[0]} goes with no other option: leave out the others")
 
 
-def show_subject(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> None:
+def show_bug_or_hole(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> None:
     """Describe a bug or a hole. For a bug, add the run of its main finding if `runs` has it."""
-    say("\n".join(description(subject)))
+    say("\n".join(description_lines(subject)))
     if isinstance(subject, Bug):
         if subject.hole and (status := status_of(subject.hole)).finding in runs:
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
@@ -168,7 +168,7 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
         for each in searched.caught
         if each.problem or each.record.name in named or (is_whole and names)
     ]
-    write_text(shown, is_told=bool(names))
+    print_results(shown, is_told=bool(names))
     gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
     if searched.caught or searched.unsearched:
         say(f"{counted(len(searched.caught), 'finding')} reproduced{gone}")
@@ -222,7 +222,7 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
     that and return None.
     """
     searched = (each for each in statuses if each.scope)
-    runs = {it.finding: shortest_run(it.scope, is_for_test=bool(it.promise)) for it in searched}
+    runs = {it.finding: find_harmful_run(it.scope, is_for_test=bool(it.promise)) for it in searched}
     wrong = [STATUSES[name] for name, run in runs.items() if STATUSES[name].is_in_code != bool(run)]
     for each in wrong:
         found = "no invariant breaks" if each.is_in_code else "an invariant breaks"
@@ -423,7 +423,7 @@ def scope_of(sound: CleanScope) -> Scope:
 
 
 def recorded_states(sound: CleanScope) -> int:
-    """Return the recorded number of states of a scope whose search showed no new finding."""
+    """Return the recorded number of states of a scope that was searched and has no finding."""
     if sound.states is not None:
         return sound.states
     size = scope_of(sound).size
@@ -452,7 +452,7 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
         say("\n".join(checklist()))
         return Exit.OK
     chosen = expectations.select_named("assumption", names, ASSUMPTIONS, assumption_named)
-    searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
+    searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     if form == "json":
         rows = [
             {
@@ -470,7 +470,7 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
         ]
         write_json("assumptions", {"assumptions": rows, "unsearched": searched.unsearched})
     else:
-        write_text(searched.caught, is_told=bool(names))
+        print_results(searched.caught, is_told=bool(names))
         fallen = len(searched.caught) - len(searched.missed)
         say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that an invariant depends on")
     return searched.exit

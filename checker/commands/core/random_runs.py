@@ -34,14 +34,14 @@ SAMPLE = 20
 """How many seeds are handed to a core at once."""
 
 
-def samples_of(protocol: Protocol, seeds: range, deadline: float | None = None) -> list[Sample]:
-    """Divide seeds into samples."""
+def make_samples(protocol: Protocol, seeds: range, deadline: float | None = None) -> list[Sample]:
+    """Divide seeds into samples: the batches of random runs that a core plays at a time."""
     parts = (seeds[at : at + SAMPLE] for at in range(0, len(seeds), SAMPLE))
     return [Sample(protocol.repairs, each, deadline) for each in parts]
 
 
-def on_cores(workers: int) -> Playing:
-    """Return a function that plays samples on so many cores of this machine."""
+def local_player(workers: int) -> Playing:
+    """Return a function that plays batches of random runs on `workers` local cores."""
 
     def play(samples: Sequence[Sample]) -> Generator[tuple[int, Tally], None, None]:
         yield from map_in_workers(Sample.play, samples, workers)
@@ -49,8 +49,8 @@ def on_cores(workers: int) -> Playing:
     return play
 
 
-def total_of(ended: Mapping[int, Tally]) -> Tally:
-    """Sum the tallies of samples, given by their indices, up to the first one that fails."""
+def sum_tallies(ended: Mapping[int, Tally]) -> Tally:
+    """Sum the tallies, keyed by batch index, up to and including the first failing batch."""
     last = min((at for at, tally in ended.items() if tally.failing is not None), default=math.inf)
     return Tally.sum_of(tally for at, tally in ended.items() if at <= last)
 
@@ -64,7 +64,7 @@ def is_failure_settled(ended: Mapping[int, Tally]) -> bool:
 
 
 def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> Tally:
-    """Play samples until all have ended, or all up to the first that fails.
+    """Play batches of random runs, up to the first that fails, and return their total.
 
     `earlier` runs count as progress.
     """
@@ -76,7 +76,7 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
                 show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
             if is_failure_settled(ended):
                 break
-    return total_of(ended)
+    return sum_tallies(ended)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,23 +90,23 @@ class Sampled:
 
     @property
     def options(self) -> str:
-        """The options of a command that choose this protocol."""
+        """The command-line options that select these repairs, such as ` --repaired`."""
         repairs = [each for each in REPAIRS if each in self.protocol.repairs]
         if len(repairs) == len(REPAIRS):
             return " --repaired"
         return f" --repairs {','.join(repairs)}" if repairs else ""
 
-    def failure(self) -> Scope | None:
-        """Shrink the failing run, and return the scope that consists of it; None if none failed."""
+    def shrink_failure(self) -> Scope | None:
+        """Shrink the failing run, and return it as a scope of one run; None if none failed."""
         if (seed := self.tally.failing) is None:
             return None
-        name = name_of_run(self.protocol.shrunk(seed), self.protocol.repairs)
+        name = name_of_run(self.protocol.shrink_run(seed), self.protocol.repairs)
         scope = scope_with(name, f"the random run of seed {seed}, shrunk")
         assert scope is not None, "the name of a run can be read"
         return scope
 
     def lines(self) -> Iterator[str]:
-        """Yield what was sampled, and what came of it."""
+        """Yield how many random runs were played, and whether one broke an invariant."""
         tally, kind = self.tally, {"": "documented", " --repaired": "repaired"}.get(self.options)
         runs = f"{counted(tally.runs, 'random run')} of the {kind or 'partly repaired'} protocol"
         if tally.failing is not None:

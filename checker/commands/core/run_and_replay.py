@@ -59,7 +59,6 @@ def run_cases(
         run.run_case(path, copies.get(str(path), path))
 
     def json_report() -> dict[str, object]:
-        """Return the JSON report of all cases."""
         files = [case_json(path, result) for path, result in run.results]
         return {"files": files, "unreadable": run.unreadable, "verdict": run.verdict}
 
@@ -98,11 +97,11 @@ class CaseRunner:
         return worst(exits)
 
     @property
-    def told(self) -> str:
+    def counts_phrase(self) -> str:
         """A phrase with the number of cases run, and of unreadable files if there are any."""
         cases, files = counted(len(self.results), "case"), counted(len(self.unreadable), "file")
         if self.results:
-            cases += f" ({checked_phrase([result for _, result in self.results])})"
+            cases += f" ({totals_phrase([result for _, result in self.results])})"
         if not self.unreadable:
             return cases
         return f"{files}, beside {cases}" if self.results else files
@@ -111,10 +110,10 @@ class CaseRunner:
     def summary(self) -> str:
         """The last line of the text report."""
         if self.exit is not Exit.BROKEN:
-            return f"{self.verdict}: {self.told}"
+            return f"{self.verdict}: {self.counts_phrase}"
         results = [result for _, result in self.results]
         failed = sum(each.verdict not in EXITS for each in results)
-        said = f"failed: {failed:,} of {counted(len(results), 'case')} ({checked_phrase(results)})"
+        said = f"failed: {failed:,} of {counted(len(results), 'case')} ({totals_phrase(results)})"
         files = counted(len(self.unreadable), "file")
         return f"{said}; unreadable: {files}" if self.unreadable else said
 
@@ -125,7 +124,7 @@ class CaseRunner:
         return (words | {Exit.UNDETERMINED: "undecided"}).get(self.exit, "empty")
 
 
-def checked_phrase(results: Sequence[CaseResult]) -> str:
+def totals_phrase(results: Sequence[CaseResult]) -> str:
     """Return a phrase with the runs' numbers of steps, expectations and successful writes."""
     steps = counted(sum(len(each.taken) for each in results), "step")
     said = f"{steps}, {counted(sum(each.expectation_count for each in results), 'expectation')}"
@@ -169,7 +168,7 @@ def printable_case_lines(path: Path, result: CaseResult, *, is_told: bool) -> It
 
 
 def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
-    """Yield a case's report lines before shortening. `whole` says how many steps were taken."""
+    """Yield a case's report lines, unshortened. `whole` is a phrase such as `3 of 5 steps`."""
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:

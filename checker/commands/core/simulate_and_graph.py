@@ -100,7 +100,6 @@ def simulate_command(
     with progress_line() as show:
 
         def show_progress(begun: int, taken: int) -> None:
-            """Show which walk is running, and how many steps have been taken."""
             if show is not None:
                 show(f"{scope.name}: walk {begun:,} of {walks:,}, {counted(taken, 'step')}")
 
@@ -247,7 +246,7 @@ def graph_command(
     for condition in wheres:
         graph = filter_graph(graph, condition)
     if radius is not None:
-        graph = near_counterexample(scope, graph, radius)
+        graph = subgraph_near_counterexample(scope, graph, radius)
     if not graph.nodes:
         raise CommandError(
             "no state matches all of --depth, --where and --around: leave one out", Exit.NOTHING
@@ -285,7 +284,7 @@ def filter_graph(graph: Graph, condition: str) -> Graph:
     return subgraph_where(graph, lambda parts: shown(parts[part]) == value)
 
 
-def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
+def subgraph_near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
     """Search the scope; return the subgraph within `radius` steps of its counterexample."""
     trace = search(scope.build()).trace
     if trace is None:

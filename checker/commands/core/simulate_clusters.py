@@ -39,11 +39,11 @@ class Simulating:
         """Play the runs here or on a scheduler's workers, report them, and return the exit code."""
         begun = time.monotonic()
         with ExitStack() as stack:
-            playing = random_runs.on_cores(cores())
+            playing = random_runs.local_player(cores())
             if address is not None:
-                from malachi_model.checker.commands.tools.shared_check import workers_at  # noqa: PLC0415 - rarely needed
+                from malachi_model.checker.commands.tools.shared_check import connect_player  # noqa: PLC0415 - rarely needed
 
-                playing = stack.enter_context(workers_at(address))
+                playing = stack.enter_context(connect_player(address))
             stack.enter_context(REQUEST)
             sampled = self._play(playing)
         self._report(sampled, folder, form, time.monotonic() - begun)
@@ -62,7 +62,7 @@ class Simulating:
         deadline = self.max_seconds and time.time() + self.max_seconds
         while total.runs < len(seeds) and total.failing is None:
             some = seeds[total.runs : total.runs + ROUND]
-            samples = random_runs.samples_of(protocol, some, deadline)
+            samples = random_runs.make_samples(protocol, some, deadline)
             tally = random_runs.play_all(samples, playing, total.runs)
             total = Tally.sum_of((total, tally))
             if tally.runs < len(some):
@@ -72,7 +72,7 @@ class Simulating:
 
     def _report(self, sampled: Sampled, folder: Path | None, form: Format, seconds: float) -> None:
         """Print the result, with the shrunk failing run if there is one."""
-        tally, failure = sampled.tally, sampled.failure()
+        tally, failure = sampled.tally, sampled.shrink_failure()
         trace = failure and sampled.confirm(failure, folder).trace
         verdict = "broken" if trace else "unbroken"
         if form == "json":

@@ -113,7 +113,7 @@ def table_of_contents() -> str:
         lines.append(f"- `{name}`" + (f": {count} clauses" if count else ""))
     for kind in ("functions", "commands", "replies"):
         named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
-        lines += ["", f"{kind.capitalize()}: {_join_words(named)}."]
+        lines += ["", f"{kind.capitalize()}: {_with_commas(named)}."]
     told = "`malachi-model spec NAME` shows a page, a clause, or what is said of a name or a word."
     return "\n".join([*lines, "", told])
 
@@ -147,12 +147,11 @@ def clause_paragraphs(clause: Clause) -> Iterator[str]:
         ("Replies", clause.replies),
         ("Properties", clause.properties),
     )
-    said = " ".join(f"{name}: {_join_words(words)}." for name, words in trailers if words)
+    said = " ".join(f"{name}: {_with_commas(words)}." for name, words in trailers if words)
     yield f"{said} Chapter: {clause.chapter}.".strip()
 
 
-def _join_words(words: Sequence[str]) -> str:
-    """Join words with commas."""
+def _with_commas(words: Sequence[str]) -> str:
     return ", ".join(words)
 
 

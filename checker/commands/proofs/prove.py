@@ -29,7 +29,7 @@ from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, Proof
 from malachi_model.checker.prove.refuting import MOST_STATES, Reach, rules_of, search_violating_runs
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.prove.unknown_batches import collapse_batches
-from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.counterexamples import format_trace
 from malachi_model.checker.report.explanations import searched_invariants as known_laws
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -272,7 +272,7 @@ def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) ->
     moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
     said = "" if numbers is None else f", with {format_values(numbers)}"
     say(f"a run that breaks {' and '.join(broken)}{said}:")
-    for line in story(replace(trace, initial=show(trace.initial), moves=moves)).splitlines():
+    for line in format_trace(replace(trace, initial=show(trace.initial), moves=moves)).splitlines():
         say(f"  {line}")
 
 
@@ -577,7 +577,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
     """Return the result of every proof obligation in order, from the cache or newly computed."""
     names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
     proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
-    results = {name: found for name in names if proofs and (found := proofs.kept(name))}
+    results = {name: found for name in names if proofs and (found := proofs.cached_result(name))}
     left = [name for name in names if name not in results]
     if left:
         complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")

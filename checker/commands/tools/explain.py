@@ -12,7 +12,7 @@ from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.report import stories
 from malachi_model.checker.report.citations import spec_invariant_names
-from malachi_model.checker.report.expectations import record_of, search_recorded
+from malachi_model.checker.report.expectations import expectation_of, search_recorded
 from malachi_model.checker.report.explanations import Explanation
 from malachi_model.checker.report.stories import DisplayedRun
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -54,7 +54,7 @@ def explain(name: str, form: Form) -> int:
         raise CommandError(f"{said}: name an invariant, a defect or a finding")
     told, code = DisplayedRun(), Exit.OK
     if found is not None:
-        searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
+        searched = search_recorded([expectation_of(found.shown_by)] if found.shown_by else [])
         code = searched.exit
         for each in searched.caught:
             if each.trace is not None:
@@ -77,7 +77,7 @@ def explain(name: str, form: Form) -> int:
 
 
 def look_up(name: str) -> tuple[Explanation | None, list["IdEntry"]]:
-    """Look up an id; return its invariant, defect or finding, and all its other meanings.
+    """Return the invariant, defect or finding with this id (or None), and its other meanings.
 
     The id of a clause or a property that has exactly one invariant gives that invariant. Raises
     CommandError for an unknown id.
@@ -103,7 +103,7 @@ def other_id_entries(wanted: str) -> list["IdEntry"]:
 
 
 def look_up_fallback(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
-    """Look up an id that `look_up` did not find directly. Raises CommandError if it is unknown.
+    """Look up an id as a clause, word or other name; return what `look_up` returns.
 
     Only the invariants of `spec.laws` count here.
     """

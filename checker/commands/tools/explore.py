@@ -26,7 +26,7 @@ from malachi_model.checker.support.output import flush_stdout, progress_line, sa
 from malachi_model.checker.tools.explorer import links, subjects
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.links import version
-from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import catalog
 from malachi_model.checker.tools.explorer.terminal import Terminal, menu_lines
@@ -91,7 +91,7 @@ def explore(
             link = link_to("".join(what) or (OPEN if repairs else next(iter(lessons()))))
         link = with_repairs(link, repairs) if repairs else link
         text = str(replace(link, beside=beside or link.beside))
-        screen = screen_for(ScreenRequest(text))
+        screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
         raise CommandError(str(error)) from None
     if not terminal:
@@ -115,15 +115,15 @@ def link_to(what: str) -> links.Link:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
-    return links.Link(case=links.packed(written(case)))
+    return links.Link(case=links.pack(written(case)))
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
-    """Return a link to the same scope with repairs; raise CommandError if it cannot have any.
+    """Return a link to the same scope with repairs; raise CommandError if it takes none.
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
     """
-    subject = None if link.log else subjects.subject_of(link.open or link.scope, link.case)
+    subject = None if link.log else subjects.open_subject(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
         raise CommandError(
             "only a scope that begins with open- or client-, or a run of one, can have repairs:"
@@ -166,7 +166,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
         excerpt = excerpt_of(
             name, lambda report: with_progress(events_from_files(paths, report, rules), show)
         )
-    return links.Link(version=version(), log=excerpt.packed())
+    return links.Link(version=version(), log=excerpt.pack())
 
 
 def with_progress(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
@@ -191,7 +191,7 @@ def open_server(port: int | None) -> ExplorerServer:
 def serve_explorer(link: str, port: int | None, *, is_opened: bool) -> Exit:
     """Serve the explorer until the user interrupts; with `is_opened`, try to open a browser."""
     with open_server(port) as server, suppress(KeyboardInterrupt):
-        address = server.address_of(link)
+        address = server.register_url(link)
         say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")
         flush_stdout()
         # Without a screen Python would start a text browser, which runs no scripts.

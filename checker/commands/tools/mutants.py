@@ -87,7 +87,7 @@ def mutants(
         print_score(result)
     if is_interrupted:
         complain(f"interrupted: {counted(len(result.untried), 'mutant')} not tried")
-    return exit_of(result)
+    return exit_code_for(result)
 
 
 def prepare_run(
@@ -123,7 +123,7 @@ def run_to_end(run: mutation_run.MutationRun) -> bool:
     return True
 
 
-def exit_of(result: mutation_run.MutantScore) -> Exit:
+def exit_code_for(result: mutation_run.MutantScore) -> Exit:
     """Return the exit code for the result of a mutation run."""
     if result.problems():
         return Exit.BROKEN
@@ -161,7 +161,7 @@ def print_score(result: mutation_run.MutantScore) -> None:
     )
     for problem in result.problems():
         say(problem)
-    if exit_of(result) is Exit.UNDETERMINED:
+    if exit_code_for(result) is Exit.UNDETERMINED:
         say("undecided: no invariant and no assertion noticed any of these mutants")
 
 

@@ -122,7 +122,7 @@ class SearchBatch:
     def __str__(self) -> str:
         return ", ".join(map(str, self.searches))
 
-    def reports(self, show: Show) -> list[Report | None]:
+    def run_searches(self, show: Show) -> list[Report | None]:
         """Run each search of the batch, and return their reports."""
         return [each.report(show) for each in self.searches]
 
@@ -133,16 +133,16 @@ def max_acts(scope: Scope) -> int:
     return world.script.acts if world is not None and world.script is not None else 0
 
 
-def playing_on(scheduler: Scheduler) -> Playing:
+def scheduler_player(scheduler: Scheduler) -> Playing:
     """Return a function that plays random runs on a scheduler's workers."""
     return lambda samples: scheduler.run_all(Sample.play, samples, None)
 
 
 @contextmanager
-def workers_at(address: str) -> Iterator[Playing]:
+def connect_player(address: str) -> Iterator[Playing]:
     """Connect to a scheduler, and provide a function that plays random runs on its workers."""
     with connect_scheduler(address) as scheduler:
-        yield playing_on(scheduler)
+        yield scheduler_player(scheduler)
 
 
 @dataclass(slots=True)
@@ -176,7 +176,7 @@ class SharedRun(check_run.CheckRun):
             return []
         return split_search(acts, total)
 
-    def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Store this shard's share of the work, and return the scopes that it searches.
 
         The scopes, or their parts, are dealt out largest first, and then the defects and findings.
@@ -236,13 +236,13 @@ class SharedRun(check_run.CheckRun):
         if scopes or not self.own_records:
             check_run.CheckRun.require_evidence(self, scopes)
 
-    def remote_playing(self) -> Playing | None:
+    def remote_player(self) -> Playing | None:
         """Return a function that plays random runs on the scheduler's workers, if there is one."""
-        return None if self.scheduler is None else playing_on(self.scheduler)
+        return None if self.scheduler is None else scheduler_player(self.scheduler)
 
     # Whole scopes
 
-    def search_of(self, scope: Scope) -> ScopeSearch:
+    def search_request(self, scope: Scope) -> ScopeSearch:
         """Return a request to search a scope with the options of this run."""
         return ScopeSearch(scope.name, scope.without, self.given, self.max_states, self.max_seconds)
 
@@ -252,21 +252,21 @@ class SharedRun(check_run.CheckRun):
             return check_run.CheckRun.parallel_scopes(self, scopes)
         return [each for each in scopes if each.name not in self.split]
 
-    def results_of(
+    def run_searches(
         self,
         scopes: Sequence[Scope],
         records: "Sequence[ExpectedSearch]" = (),
         samples: Sequence[Sample] = (),
     ) -> Generator[tuple[int, Any], None, None]:
-        """Yield each result with its index, from the cache or as a worker finishes it.
+        """Run the searches on the workers, unless cached; yield each index and result.
 
-        With a scheduler there are no `samples`: `remote_playing` plays them after the scopes.
+        With a scheduler there are no `samples`: `remote_player` plays them after the scopes.
         """
         if self.scheduler is None:
-            yield from check_run.CheckRun.results_of(self, scopes, records, samples)
+            yield from check_run.CheckRun.run_searches(self, scopes, records, samples)
             return
         jobs = [*map(check_run.job_of, scopes), *(each.job for each in records)]
-        searches: list[ScopeSearch | RecordSearch] = [*map(self.search_of, scopes)]
+        searches: list[ScopeSearch | RecordSearch] = [*map(self.search_request, scopes)]
         searches += [RecordSearch(each.name) for each in records]
         stored = [self.searches.cached_report(job) if self.can_use_cache else None for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)
@@ -277,7 +277,7 @@ class SharedRun(check_run.CheckRun):
             count = ProgressCount(show, TaskCounts(check_run.search_kinds(scopes, records)))
             count.add(at for at, report in enumerate(stored) if report is not None)
             with closing(
-                self.scheduler.run_all(SearchBatch.reports, tasks, count.show_progress)
+                self.scheduler.run_all(SearchBatch.run_searches, tasks, count.show_progress)
             ) as answers:
                 for number, reports in answers:
                     count.add(batches[number])
@@ -298,11 +298,11 @@ class SharedRun(check_run.CheckRun):
 
     # Parts
 
-    def report_of(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope. If its search is split, combine the parts of this run."""
+    def find_or_search(self, scope: Scope, show: Show | None) -> Report:
+        """Return a scope's report; if its search is split, search the parts and merge them."""
         parts = self.split.get(scope.name)
         if parts is None:
-            return check_run.CheckRun.report_of(self, scope, show)
+            return check_run.CheckRun.find_or_search(self, scope, show)
         ends = self.search_parts(scope, parts, show)
         self.searched_parts[scope.name] = tuple(sorted(each.number for each in ends))
         reports = [report for part in parts if (report := ends.get(part)) is not None]
@@ -326,7 +326,7 @@ class SharedRun(check_run.CheckRun):
         """
         ends: dict[Part, Report | None] = {}
         count = ProgressCount(show, TaskCounts(["part"] * len(parts)), f"{scope.name}: ")
-        whole = self.search_of(scope)
+        whole = self.search_request(scope)
         with closing(self.part_reports(whole, parts, count)) as answers:
             for part, report in answers:
                 ends[part] = report

@@ -35,7 +35,7 @@ from malachi_model.checker.model.cases.machine import (
 from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Preamble, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
-from malachi_model.checker.model.findings.freedoms import alternative_sets, combine
+from malachi_model.checker.model.findings.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend
@@ -125,7 +125,7 @@ def try_alternatives(
         "drop_stale_active_segments" if call.call == "refresh" else call.call, front
     ):
         machine.world, machine.frontends[call.frontend] = world, front
-        if not call_differences(machine, call, seen, runner_with(call.call, combine(chosen))):
+        if not call_differences(machine, call, seen, runner_with(call.call, compose_rules(chosen))):
             return True
     machine.world, machine.frontends[call.frontend] = after
     return False

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from itertools import chain, combinations
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act
-from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings, Wipe
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import vnodes
@@ -37,31 +37,31 @@ class Service:
         """The fewest brokers that have to come back, so that all can be served."""
 
     def _can_place(self, down: frozenset[Broker]) -> bool:
-        """Return whether any broker is outside `down`, and those cover the required racks."""
+        """Return whether brokers outside `down` exist, on enough racks to place a segment."""
         options = self.setup.options
         live = [each for each in options.brokers if each not in down]
         racks = {options.broker_attributes.get(each, Map()).get("rack") for each in live}
         return bool(live) and len(racks) >= (options.min_domains or 0)
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
-        """Return whether segments can be placed, and each nonempty one has a sound majority."""
+        """Return whether placement works without `down`, and all data has a sound majority."""
         if any(2 * len(down.intersection(it.replicas)) >= len(it.replicas) for it in self._wipes):
             return False  # [REP-24] the name of a deleted topic waits for its head's replicas
         return self._can_place(down) and all(
-            2 * self._unusable(each, down) < len({*one.replica_set})
+            2 * self._count_unusable(each, down) < len({*one.replica_set})
             for each, one in self._listed.segments.items()
             if one.length != 0 and one.replica_set
         )
 
-    def _unusable(self, segment_id: SegmentId, down: frozenset[Broker]) -> int:
+    def _count_unusable(self, segment_id: SegmentId, down: frozenset[Broker]) -> int:
         """Return how many replicas of a segment are down or damaged."""
         replicas = {*self._listed.segments[segment_id].replica_set}
         return sum(each in down or (segment_id, each) in self.damaged for each in replicas)
 
     def _can_write(self) -> bool:
-        """Return whether segments can be placed, and no head has most of its replicas down."""
+        """Return whether segments can be placed, and no head has a majority down or damaged."""
         return self._can_place(self.down) and all(
-            2 * self._unusable(each, self.down) <= len(one.replica_set)
+            2 * self._count_unusable(each, self.down) <= len(one.replica_set)
             for each, one in self._listed.segments.items()
             if one.length is None
         )
@@ -78,22 +78,22 @@ class Service:
         yield from [f"{first} heals"] if down else ()
         yield "things settle"
 
-    def before_reads(self) -> Lines:
-        """Yield the script lines that bring back `needed`, recover, and demand service."""
+    def lines_before_reads(self) -> Lines:
+        """Yield the lines that restart the brokers needed for reads, and then demand service."""
         if self.needed and self._can_write():  # the failover meets the state that the run has left
             yield f"{self.setup.frontends[0]} fails over"
         yield from (f"{each} comes back" for each in self.needed)
         yield from self._recovery_lines(self.down.difference(self.needed))
         yield "service is due"
 
-    def before_writes(self) -> Lines:
-        """Yield the script lines that stop `needed` again, if writes can do without them."""
+    def lines_before_writes(self) -> Lines:
+        """Yield the lines that stop the returned brokers again, if writes work without them."""
         if self.needed and self._can_write():
             yield from (f"{each} stops" for each in self.needed)
             yield from self._recovery_lines(self.down)
             yield "service is due"
 
-    def after_writes(self) -> Lines:
+    def lines_after_writes(self) -> Lines:
         """Yield the script lines that bring back any stopped brokers and demand service."""
         if self.down:
             yield "all brokers come back"
@@ -112,27 +112,27 @@ def audit_lines(now: Situation) -> Lines:
     keys = {each: [it.key_start for at, it in now.active if at.topic == each] for each in topics}
     if creation:
         keys[TOPIC] = [Position(0)]
-    reads = [f"a new consumer reads{about(each, '')} through F" for each in topics]
-    goes_on = [f"the consumer reads{about(each, 'in')} through {last}" for each in topics]
+    reads = [f"a new consumer reads{topic_suffix(each, '')} through F" for each in topics]
+    goes_on = [f"the consumer reads{topic_suffix(each, 'in')} through {last}" for each in topics]
     asked = [*now.by_each_frontend(["F is asked"] if listed.committed else ())]
     yield from asked
-    yield from _end_lasting_faults(now) if now.is_wide else ()
+    yield from _fault_ending_lines(now) if now.is_wide else ()
     yield from () if wipes else creation
-    yield from service.before_reads()
+    yield from service.lines_before_reads()
     yield from (*creation, "things settle", "service is due") if wipes else ()
     yield from (*now.by_each_frontend(reads), *goes_on)
-    yield from service.before_writes()
+    yield from service.lines_before_writes()
     for name, letter in zip(names, "xyz", strict=False):
         yield from [f"{name} refreshes"] if name != first else ()
         for at, topic in enumerate(topics, 1):
             if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
-                yield f"{name} produces {records}{about(topic, 'to')} and waits"
+                yield f"{name} produces {records}{topic_suffix(topic, 'to')} and waits"
             elif now.is_wide:  # the topic is sealed
-                yield f"{name} produces {letter * at}0{about(topic, 'to')} and waits in vain"
-    yield from service.after_writes()
+                yield f"{name} produces {letter * at}0{topic_suffix(topic, 'to')} and waits in vain"
+    yield from service.lines_after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
-    yield from (f"{first} sweeps{about(each, 'in')}" for each in topics)
+    yield from (f"{first} sweeps{topic_suffix(each, 'in')}" for each in topics)
     yield from ("things settle", f"{first} finds what is more than 0 records")
     yield from _retention_queries(now) if now.is_wide else ()
 
@@ -152,8 +152,8 @@ def _retention_queries(now: Situation) -> Lines:
     yield from (f"{first} finds what is more than {each} records" for each in sorted(limits))
 
 
-def _end_lasting_faults(now: Situation) -> Lines:
-    """Yield the lines that end partitions, migrations, and settings that no segment can meet."""
+def _fault_ending_lines(now: Situation) -> Lines:
+    """Yield the lines that end partitions and migrations, and reset racks and policies."""
     options, first = now.setup.options, now.setup.frontends[0]
     yield from (f"{each} comes back" for each in sorted(now.around.isolated - now.down))
     yield from (f"{each} is released by its vnode" for each in sorted(now.listed.migrating))

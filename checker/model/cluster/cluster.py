@@ -168,7 +168,7 @@ class Cluster:
         if not self.is_stale or task.name in ARRIVING:
             TASKS[task.name](self, *task.given)
             if self._has_lost:
-                self.count_copies()
+                self.report_copy_counts()
             return
         self.detail(f"{self.name} has restarted, and waits for nothing")
         for request in task.given[:1]:
@@ -280,7 +280,7 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Queue a message as `then` does, or deliver it at once if `setup.is_joined`."""
+        """Deliver a message at once if `setup.is_joined`, or else queue it as the next step."""
         if self.setup.is_joined:
             task(self, *given, **named)
         else:
@@ -292,7 +292,7 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Send a broker an order: as `send` does if atomic or joined, or else as `later` does."""
+        """Send a broker an order: by `send` if atomic or `setup.is_joined`, else by `later`."""
         if self.setup.is_joined or self.is_whole:
             self.send(task, *given, **named)
         else:
@@ -316,7 +316,7 @@ class Cluster:
         The search repeats the step once for each call of this method, with the fault at that call.
         """
         self.possible.append(phrase)
-        if self.scripted and (asked := self.last_fault()) in self.scripted:
+        if self.scripted and (asked := self.last_fault_phrase()) in self.scripted:
             self.scripted.remove(asked)
         elif kind in self.setup.unreliable and self.is_fault_chosen(kind):
             self.say(phrase)
@@ -326,7 +326,7 @@ class Cluster:
         self.report(facts.Faulted())
         return True
 
-    def last_fault(self) -> str:
+    def last_fault_phrase(self) -> str:
         """Return a script's words for the latest possible fault, such as `a read fails (2)`."""
         phrase = self.possible[-1]
         count = self.possible.count(phrase)
@@ -365,8 +365,8 @@ class Cluster:
         if not self.is_whole:
             self.say(phrase)
 
-    def respond(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
-        """Report the reply to the request named `what`; return whether it is a success."""
+    def report_reply(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
+        """Report the reply to the request `what` to the observer; return if it is a success."""
         error = error_of(reply)
         self.report(facts.Responded(what, error, is_overlapped))
         if error:
@@ -413,7 +413,7 @@ class Cluster:
         return came, reply
 
     def version_for(self, command: Command) -> int:
-        """[REP-22] Return the version of a command's topic; 0 if it is no operator's command."""
+        """[REP-22] Return the version of a command's topic; 0 unless it is an operator's."""
         if not isinstance(command, repairs.OF_OPERATORS):
             return 0
         return repairs.version_for(self.callers.versions, command)
@@ -486,7 +486,7 @@ class Cluster:
         held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
         return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
 
-    def keep(self, change: Copied) -> None:
+    def change_copy(self, change: Copied) -> None:
         """Emit a change to one copy of a segment, and apply it; a None log removes the copy."""
         self.emit(change)
         copies = self.copies(change.segment_id)
@@ -501,7 +501,7 @@ class Cluster:
         old, new = (() if each is None else each.records for each in (change.before, change.log))
         self._has_lost |= new[: len(old)] != old
 
-    def put(
+    def set_copy(
         self,
         action: Literal["copy", "fence", "drop"],
         segment_id: SegmentId,
@@ -509,17 +509,18 @@ class Cluster:
         log: Log | None,
     ) -> None:
         """Set one broker's copy to `log`, or remove it if None; `action` labels the event."""
-        self.keep(Copied(action, broker, segment_id, self.copies(segment_id).get(broker), log))
+        old = self.copies(segment_id).get(broker)
+        self.change_copy(Copied(action, broker, segment_id, old, log))
 
     def remove(self, segment_id: SegmentId, brokers: Iterable[Broker]) -> None:
         """Make the given brokers delete their copies of a segment."""
         for broker in brokers:
             held = self.copies(segment_id).get(broker)
             if (left := self.rules.remove(held)) != held:
-                self.put("drop", segment_id, broker, left)
+                self.set_copy("drop", segment_id, broker, left)
             self.emit(Removed(held, left))
 
-    def count_copies(self) -> None:
+    def report_copy_counts(self) -> None:
         """Tell the observer how many listed replicas hold each record of a listed segment.
 
         Called after an acknowledgement, and after whatever may lower that number.
@@ -559,13 +560,13 @@ class Cluster:
         """The brokers that are up."""
         return tuple(filter(self.is_up, self.setup.options.brokers))
 
-    def close(
+    def fence_copy(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
         """Fence a broker's copy for `who`; return its end and size (as if empty, if damaged)."""
         held = self.copies(segment_id).get(broker)
         log, end, size = calling.fence_copy(self.rules.fence, held, start)
-        self.put("fence", segment_id, broker, log)
+        self.set_copy("fence", segment_id, broker, log)
         self.report(facts.Fenced(who, segment_id))
         if (segment_id, broker) in self.surroundings.damaged:
             end, size = start, ByteSize(0)
@@ -596,7 +597,7 @@ def wipe_arrives(
     if broker in cluster.copies(segment_id):
         cluster.remove(segment_id, (broker,))
     elif start is not None and (left := cluster.rules.remove(Log(start))):
-        cluster.put("drop", segment_id, broker, left)
+        cluster.set_copy("drop", segment_id, broker, left)
     if not cluster.setup.is_joined and (wipe := cluster.callers.wipes.get(segment_id)):
         wiped = wipe.wiped | {broker}.intersection(wipe.replicas)
         wipes = cluster.callers.wipes.set(segment_id, wipe._replace(wiped=wiped))

@@ -18,7 +18,7 @@ from malachi_model.checker.model.cluster.leading import (
     leader_of,
 )
 from malachi_model.checker.model.cluster.rolling import RANGE
-from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Asked, Doubting, Paged, Read, Served
@@ -57,12 +57,12 @@ Paging = Callable[[RangeId, ConsumeCursor], Answers]
 def _consume_lines(now: Situation) -> Lines:
     yield f"{CONSUMER} reads through F"
     for topic, consumer, how in product(now.either((), now.topics), CONSUMERS, WAYS_TO_READ):
-        yield f"{consumer} reads{how}{about(topic, 'in')} through F"
+        yield f"{consumer} reads{how}{topic_suffix(topic, 'in')} through F"
 
 
-def _for_each_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
-    """Return the `offers` of an act whose lines have `{}` where `word` and a topic belong."""
-    return lambda now: (line.format(about(it, word)) for it in now.topics for line in lines)
+def _lines_per_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
+    """Return a function that fills `{}` in each of `lines` with `word` and each topic's name."""
+    return lambda now: (line.format(topic_suffix(it, word)) for it in now.topics for line in lines)
 
 
 @act(
@@ -86,7 +86,7 @@ def consume(
 @act(
     r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F",
     "read",
-    _for_each_topic(
+    _lines_per_topic(
         *(f"a new consumer reads{{}} in pages of {n} through F" for n in "139"), word=""
     ),
 )
@@ -100,12 +100,12 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
 @act(
     r"the history(?: of (\w))? is read through F",
     "read",
-    _for_each_topic("the history{} is read through F", word="of"),
+    _lines_per_topic("the history{} is read through F", word="of"),
 )
 def page_history(cluster: Cluster, topic: str | None) -> None:
     """Read every range and its ancestors page by page, from the start."""
 
-    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+    def history_pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         cursor: HistoryCursor = START
         while True:
             page = _call_read(cluster, "stream_history", range_id, cursor, PAGE)
@@ -115,27 +115,27 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
             cursor = page.cursor
 
     consuming = facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False)
-    _read_topic(cluster, consuming, pages)
+    _read_topic(cluster, consuming, history_pages)
 
 
 @act("the whole history is read through F", "read")
 def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
-    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+    def whole_history(range_id: RangeId, _: ConsumeCursor) -> Answers:
         reply = _call_read(cluster, "read_history", range_id)
         yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
 
     # One list holds all of a history, however long that is.
     budget = max(reading.HISTORY_PAGE, cluster.setup.most_pages)
-    _read_topic(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
+    _read_topic(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), whole_history)
 
 
 @act("each offset is read through F", "read")
 def read_offsets(cluster: Cluster) -> None:
     """Read each active range's own records by offset, without those of its ancestors."""
 
-    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+    def pages_by_offset(range_id: RangeId, _: ConsumeCursor) -> Answers:
         offset = Offset(0)
         while isinstance(reply := _call_read(cluster, "read", range_id, offset, PAGE), Records):
             yield Page(reply.records, START)
@@ -144,17 +144,17 @@ def read_offsets(cluster: Cluster) -> None:
             yield reply
 
     consuming = facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False)
-    _read_topic(cluster, consuming, pages)
+    _read_topic(cluster, consuming, pages_by_offset)
 
 
-def _fetch_lines(now: Situation) -> Lines:
-    """Yield the lines that read near the start of a segment."""
+def _read_at_lines(now: Situation) -> Lines:
+    """Yield the script lines that read at the offsets around the start of each segment."""
     for (each, segment), step, most in product((*now.sealed, *now.heads), (-1, 0, 1), (1, 3)):
         at = max(0, segment.start_offset + step)
         yield f"{range_name(each.range_id)} is read at {at} in a page of {most} through F"
 
 
-@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F", "read", _fetch_lines)
+@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F", "read", _read_at_lines)
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
@@ -175,12 +175,11 @@ def _wrong_page_lines(now: Situation) -> Lines:
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
     """Request a first page with each paging call, and report whether it is accepted."""
     range_id, most = range_named(name), Count(int(budget))
-    cluster.respond(_call_read(cluster, "read_consume", range_id, START, most), what="the page")
-    cluster.respond(
-        _call_read(cluster, "stream_history", range_id, START, most), what="the history"
-    )
+    for call, what in (("read_consume", "the page"), ("stream_history", "the history")):
+        cluster.report_reply(_call_read(cluster, call, range_id, START, most), what=what)
     if most < 1:
-        cluster.respond(_call_read(cluster, "read", range_id, Offset(0), most), what="the read")
+        reply = _call_read(cluster, "read", range_id, Offset(0), most)
+        cluster.report_reply(reply, what="the read")
 
 
 def _consume_pages(
@@ -280,7 +279,7 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
         if (
             wanted
             and _has_caught_up(answers, is_once=asked.is_once)
-            and _is_blocked_by_doubt(cluster, range_id)
+            and _is_blocked_by_unconfirmed_end(cluster, range_id)
         ):
             answers = [*filter(_has_records_or_skips, answers), MetadataUnavailable()]
         pages = tuple(each for each in answers if isinstance(each, Page))
@@ -311,12 +310,12 @@ def _ranges_to_read(front: Frontend, topic: TopicName) -> Sequence[RangeId]:
 
 
 def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:
-    """Return whether the answers end in no error and, if `is_once`, in no records either."""
+    """Return whether a consumer reached the end: no error, and no records if it read one page."""
     last = answers[-1] if answers else None
     return last is None or (isinstance(last, Page) and not (is_once and last.records))
 
 
-def _is_blocked_by_doubt(cluster: Cluster, range_id: RangeId) -> bool:
+def _is_blocked_by_unconfirmed_end(cluster: Cluster, range_id: RangeId) -> bool:
     """[REP-21] Return whether an unconfirmed end blocks a range, and tell the monitors."""
     rule = cluster.rules.is_in_doubt
     doubt = rule and cluster.callers.doubts.get((cluster.name, range_id))

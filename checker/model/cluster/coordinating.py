@@ -29,8 +29,8 @@ Fenced = tuple[SegmentId, ...]
 Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
-def _stoppable(now: Situation) -> list[Broker]:
-    """Return the brokers that may stop, until a majority is down; in the open search, one."""
+def _stoppable_brokers(now: Situation) -> list[Broker]:
+    """Return the brokers that may stop: until a majority is down, or one in the open search."""
     if now.is_wide:
         return now.live if 2 * len(now.down) <= now.setup.options.replication_factor else []
     return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
@@ -38,18 +38,18 @@ def _stoppable(now: Situation) -> list[Broker]:
 
 def _stop_primary_lines(now: Situation) -> Iterable[str]:
     primaries = {each for _, one in now.heads for each in one.replica_set[:1] if each in now.live}
-    chosen = now.either(_stoppable(now)[:1] if now.heads else (), sorted(primaries))
+    chosen = now.either(_stoppable_brokers(now)[:1] if now.heads else (), sorted(primaries))
     return (f"{each} stops and F fails over" for each in chosen)
 
 
-def _return_lines(now: Situation) -> Iterable[str]:
+def _come_back_lines(now: Situation) -> Iterable[str]:
     return (f"{each} comes back" for each in sorted(now.down | now.around.isolated))
 
 
 @act(
     r"(b\d) stops",
     "stop",
-    lambda now: (f"{each} stops" for each in _stoppable(now)),
+    lambda now: (f"{each} stops" for each in _stoppable_brokers(now)),
     is_searched=True,
 )
 def stop(cluster: Cluster, broker: Broker) -> None:
@@ -76,14 +76,14 @@ def isolate(cluster: Cluster, broker: Broker) -> None:
     cluster.report_disruption()
 
 
-@act(r"(b\d) comes back", "stop", _return_lines, is_searched=True)
+@act(r"(b\d) comes back", "stop", _come_back_lines, is_searched=True)
 def come_back(cluster: Cluster, broker: Broker) -> None:
     """[ROL-34] Bring a broker back, with its disk intact and its connections restored."""
     around = cluster.surroundings
     cluster.set_surroundings(down=around.down - {broker}, isolated=around.isolated - {broker})
     for segment_id, copies in sorted(cluster.disks.items()):
         if broker in copies and (kept := cluster.rules.come_back(copies[broker])) != copies[broker]:
-            cluster.put("copy", segment_id, broker, kept)
+            cluster.set_copy("copy", segment_id, broker, kept)
 
 
 @act("all brokers come back", "stop", lambda now: ["all brokers come back"] if now.down else ())
@@ -114,7 +114,7 @@ def damage(cluster: Cluster, broker: Broker) -> None:
 
 
 def _failover_lines(now: Situation) -> Lines:
-    """Yield the lines that fail over from a primary that is dead or only suspected."""
+    """Yield the script lines that start a failover, also from a primary that is only suspected."""
     yield from now.either((), ["F fails over"])
     for primary in dict.fromkeys(one.replica_set[:1] for _, one in now.heads):
         if primary and now.setup.options.replication_factor > 1:
@@ -154,7 +154,7 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
     elif cluster.injects_fault("fences", f"the fence does not reach {broker}"):
         cluster.report_disruption()
     else:
-        answer = FenceAnswer(broker, *cluster.close(COORDINATOR, segment_id, broker, start))
+        answer = FenceAnswer(broker, *cluster.fence_copy(COORDINATOR, segment_id, broker, start))
         heard = (*heard, (segment_id, answer))
     if asked[1:]:
         cluster.then(next_copy, live, asked[1:], heard)
@@ -164,7 +164,7 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
 
 @message
 def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) -> None:
-    """[HEA-9, HEA-10] Plan the seals from the fence answers `heard`, and begin the write-back."""
+    """[HEA-9, HEA-10] Plan seals from the fence answers; start copying tails to other replicas."""
     answers = {one: [answer for each, answer in heard if each == one] for one, _ in heard}
     metadata, damaged = ranges.metadata(cluster.front), cluster.surroundings.damaged
     if cluster.injects_fault("stray answers", "every broker answers twice"):
@@ -187,7 +187,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 
 @message
 def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: Fenced) -> None:
-    """Send a failover's commands, except for segments whose last records too few replicas hold."""
+    """Send a failover's commands, except for segments whose tail is on too few replicas."""
     plan = _without_unsafe_seals(cluster, plan, tails)
     _trace_seals(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
@@ -198,12 +198,12 @@ def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced:
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
 
-def _orphan_lines(now: Situation) -> Lines:
+def _seal_orphans_lines(now: Situation) -> Lines:
     if now.is_wide or any(log.fenced for it, _ in now.heads for log in now.copies(it).values()):
         yield "F looks for orphaned fences"
 
 
-@act("F looks for orphaned fences", "failover", _orphan_lines, is_searched=True)
+@act("F looks for orphaned fences", "failover", _seal_orphans_lines, is_searched=True)
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
     metadata, tails, shut = refreshed_metadata(cluster), list[Tail](), list[SegmentId]()
@@ -215,7 +215,7 @@ def seal_orphans(cluster: Cluster) -> None:
             return None
         tails.append(Tail(segment_id, primary, probed[1]))
         if probed[0] != held:
-            cluster.put("fence", segment_id, primary, probed[0])
+            cluster.set_copy("fence", segment_id, primary, probed[0])
         return probed[1:]
 
     plan_seals = cluster.rules.orphaned_fence_plan
@@ -234,7 +234,7 @@ def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], shut
 
 
 def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
-    """Return a plan without the commands for segments whose write-back has failed."""
+    """Return a plan without the commands for segments whose tail is on too few replicas."""
     short = {each.segment_id for each in tails if not may_seal(cluster, each)}
     return tuple(each for each in plan if getattr(each, "segment_id", None) not in short)
 
@@ -251,7 +251,7 @@ def send_seals(cluster: Cluster, plan: Plan, shut: Fenced) -> None:
 
 
 def _fence_primary_if_needed(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> Fenced:
-    """Fence an active segment's primary if `rules.is_shut` says that the segment must close.
+    """Fence a head's primary if the rule `rules.is_shut` says that the head must close.
 
     That rule looks at the copies on the brokers that are up, for example for a fenced follower.
     Returns the segment if it was fenced, and otherwise nothing.
@@ -259,7 +259,7 @@ def _fence_primary_if_needed(cluster: Cluster, segment_id: SegmentId, segment: S
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
     if not cluster.rules.is_shut(segment.replica_set, live):
         return ()
-    cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
+    cluster.fence_copy(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
     return (segment_id,)
 
 

@@ -147,10 +147,10 @@ class Traced(Cluster):
             if name == "seed_range_state" and self._task == ends_are_answered.__name__:
                 args = {**args, "is_late": True}  # the log may have grown since it was asked
             event = Event(self.name, name, args, (*self._commands, *made), reply, front, after)
-            self._record_event(event, [*self._take_decisions(event)] if self._decided else ())
+            self._record_event(event, [*self._pop_decision_events(event)] if self._decided else ())
             for each in self._inner:
                 if each.dispatch is None:
-                    self._record_event(self._store_event(each))
+                    self._record_event(self._make_store_event(each))
         return after, reply
 
     def _followers_reached(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
@@ -199,7 +199,7 @@ class Traced(Cluster):
         ]
         return plan
 
-    def _take_decisions(self, event: Event) -> Iterator[OuterEvent]:
+    def _pop_decision_events(self, event: Event) -> Iterator[OuterEvent]:
         """Clear the coordinator's pending decisions, and return an event for each.
 
         `event` is the call that has just sent the commands for these decisions.
@@ -224,28 +224,28 @@ class Traced(Cluster):
             event = OuterEvent("authority_command", {"command": applied.command}, applied.reply)
             self._record_event(event)
 
-    def close(
+    def fence_copy(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
         """Fence one copy of a segment, and remember the fence's sender for the event."""
         self._who = who
-        return super().close(who, segment_id, broker, start)
+        return super().fence_copy(who, segment_id, broker, start)
 
-    def keep(self, change: Copied) -> None:
+    def change_copy(self, change: Copied) -> None:
         """Change one copy, and record the event. An append and its replication are one event."""
         is_follower = change.action == "copy" and change.dispatch is not None
         is_follower &= self.setup.is_joined or bool(self._depth)
         if not is_follower:
             self._record_pending_append()
-        super().keep(change)
+        super().change_copy(change)
         if self._depth:
             self._inner.append(change)
         elif change.action == "append":
-            self._append = self._store_event(change)
+            self._append = self._make_store_event(change)
         elif not is_follower:
-            self._record_event(self._store_event(change))
+            self._record_event(self._make_store_event(change))
 
-    def _store_event(self, change: Copied) -> OuterEvent:
+    def _make_store_event(self, change: Copied) -> OuterEvent:
         """Return the event for a change to a copy, and remember a batch as delivered."""
         args: dict[str, Any] = {"segment": change.segment_id, "broker": change.broker}
         sent, log = change.dispatch, change.log

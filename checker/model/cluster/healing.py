@@ -51,13 +51,13 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
         cluster.report(facts.Healed(segment_id, tuple(sorted(filter(cluster.is_up, there))), live))
 
 
-def _cut_lines(now: Situation) -> Lines:
+def _cut_overruns_lines(now: Situation) -> Lines:
     ends = ((one, log.end) for each, one in now.sealed for log in now.copies(each).values())
     if now.is_wide or any(end > (edge_of(one) or 0) for one, end in ends):
         yield "F cuts overruns"
 
 
-@act("F cuts overruns", "heal", _cut_lines, is_searched=True)
+@act("F cuts overruns", "heal", _cut_overruns_lines, is_searched=True)
 def cut_overruns(cluster: Cluster) -> None:
     """[HEA-18] Truncate the copies that extend past their segment's sealed end."""
     ends = [
@@ -76,7 +76,7 @@ def cut_arrives(cluster: Cluster, order: Overrun) -> None:
     log = cluster.copies(order.segment_id).get(order.broker)
     is_delivered = cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
     if is_delivered and log is not None:
-        cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
+        cluster.set_copy("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
 
 
 def _replace_lines(now: Situation) -> Lines:
@@ -138,7 +138,7 @@ def copy_arrives(
             copy = with_move(copy, old, repairs.next_move(seen))
         if not cluster.setup.is_joined:
             cluster.detail(f"{work.spare} gets a copy of {segment_name(work.segment_id)}")
-        cluster.put("copy", work.segment_id, work.spare, copy)
+        cluster.set_copy("copy", work.segment_id, work.spare, copy)
         damaged = cluster.surroundings.damaged - {(work.segment_id, work.spare)}
         cluster.set_surroundings(damaged=damaged)
         work = calling.after_copying(work, whole)

@@ -277,7 +277,7 @@ def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
 
 @detects("late-message", "steady-horizon")
 def counter_moves_back(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a frontend's offset counter moved back below a later segment's records."""
+    """Return whether an offset counter moved back, to or below the start of a nonempty segment."""
     if it.after.offsets is it.before.offsets:
         return False
     return any(
@@ -290,7 +290,7 @@ def counter_moves_back(it: Turned, cluster: Cluster) -> bool:
 
 @detects("moved-head", "listed-replicas")
 def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head got new replicas that no active segment lists."""
+    """Return whether a cached head's replicas changed, unlike its active control plane entry."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set or listed.length is not None
         for range_id, head in it.after.heads.items()
@@ -388,7 +388,7 @@ def dead_replica_is_asked(it: Served, cluster: Cluster) -> bool:
 
 @detects("low-horizon", "confirm-end")
 def end_is_not_confirmed(it: Measured, _cluster: Cluster) -> bool:
-    """Return whether a recovery stays below the primary's end while some replica is silent."""
+    """Return whether a recovered end differs from the primary's while some replica is silent."""
     replicas = it.segment.replica_set
     return len(it.answers) < len(replicas) and it.end != it.answers.get(replicas[0], it.end)
 

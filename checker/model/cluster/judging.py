@@ -8,7 +8,7 @@ from operator import is_
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.cluster.monitors import monitored_names
-from malachi_model.checker.model.cluster.searching import search_of
+from malachi_model.checker.model.cluster.searching import create_cluster_search
 from malachi_model.checker.model.cluster.space import Move, Space
 from malachi_model.checker.model.cluster.stepping import Verdict
 from malachi_model.checker.model.invariants.known_findings import Tolerance
@@ -18,7 +18,7 @@ from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Ste
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, clause_cited, in_words
 
-_CACHE_IGNORES = ("search_of",)  # like the general search, it is no part of a model
+_CACHE_IGNORES = ("create_cluster_search",)  # like the general search, it is no part of a model
 
 
 class Way(NamedTuple):
@@ -77,7 +77,7 @@ class JudgedRule:
         ]
 
     def outcomes_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
-        """Return the step's outcomes in the state that has these values, each with its `Move`.
+        """Return the step's outcomes, each with its `Move`, from the state with these values.
 
         The previous result is reused if the state is the same.
         """
@@ -98,9 +98,10 @@ class _Judge:
 
     def verdicts_per_outcome(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
         """Return the invariants' verdicts for each outcome of a step, in order."""
-        return [self.weighed(each.move[2]) for each in self._rules[step.name].outcomes_from(values)]
+        ways = self._rules[step.name].outcomes_from(values)
+        return [self.excuse_holes(each.move[2]) for each in ways]
 
-    def weighed(self, verdict: Verdict) -> Verdicts:
+    def excuse_holes(self, verdict: Verdict) -> Verdicts:
         """Return a verdict as `Verdicts`, with violations that a hole explains moved to `known`."""
         if verdict not in self._known:
             holes = {
@@ -115,13 +116,13 @@ class _Judge:
     def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
         ways = self._rules[step.name].outcomes_from([before[each] for each in step.reads])
         written = tuple(after[each] for each in step.writes)
-        return [self.weighed(each.move[2]) for each in ways if each.outcome.values == written]
+        return [self.excuse_holes(each.move[2]) for each in ways if each.outcome.values == written]
 
     def holds(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
         """Return whether the named invariant holds for a transition from `before` to `after`."""
         return not any(name in each.broken for each in self._verdicts_between(step, before, after))
 
-    def speaks(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
+    def meets_precondition(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
         """Return whether a transition meets the precondition of the named invariant."""
         return any(name in each.met for each in self._verdicts_between(step, before, after))
 
@@ -152,7 +153,7 @@ def cluster_model(
             in_words(invariant),
             names,
             partial(judge.holds, law),
-            partial(judge.speaks, law),
+            partial(judge.meets_precondition, law),
             together=of_each,
         )
         for law, invariant in (*INVARIANTS.items(), *OF_REPAIRS.items(), *others.items())
@@ -175,7 +176,7 @@ class _OwnSearch:
     def __call__(self, model: Model, limits: Any) -> Any:  # noqa: ANN401 - see `Model.own_search`
         if model.steps is not self.steps:
             return None
-        return search_of(model, limits, self.space, self.judge.weighed)
+        return create_cluster_search(model, limits, self.space, self.judge.excuse_holes)
 
 
 def go_on_after(model: Model, skipped: Collection[str]) -> None:

@@ -65,7 +65,7 @@ class ScriptSpace(Space):
         return [
             Option(
                 step,
-                self.stepper.work(parts[actor][0], is_faulty=is_faulty),
+                self.stepper.intern_work(parts[actor][0], is_faulty=is_faulty),
                 partial(_remaining_work, parts, actor, is_faulty),
             )
             for step, (actor, is_faulty) in enumerate(self._doers)
@@ -84,7 +84,7 @@ def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ..
 
 
 def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the remaining tasks and fault budget after the actor at this index took a step.
+    """Return the pending tasks and the fault budget after the actor at index `actor` steps.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.
@@ -98,7 +98,7 @@ def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Pa
     return tuple(after)
 
 
-def _move_labelled(
+def _find_move_by_label(
     step: Step, before: Mapping[str, Hashable], label: str
 ) -> tuple[Space, State, Move]:
     """Return a step's state space, the state `before` in it, and its move with the given label."""
@@ -112,13 +112,13 @@ def _move_labelled(
 
 def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterator[Answer]:
     """Yield the answers that clients get in the step's outcome that has the given label."""
-    space, state, move = _move_labelled(step, before, label)
+    space, state, move = _find_move_by_label(step, before, label)
     stepper, (_, node, notes) = space.stepper, state
     for task, fault_at in space.tasks_of_move(state, move):
-        work = stepper.work(task, is_faulty=fault_at is not None)
-        node, done = stepper.effects(node, work)[(fault_at or 1) - 1]
+        work = stepper.intern_work(task, is_faulty=fault_at is not None)
+        node, done = stepper.run_task(node, work)[(fault_at or 1) - 1]
         yield from stepper.answers(notes, done)
-        notes, _ = stepper.judged(notes, done.told)
+        notes, _ = stepper.judge_facts(notes, done.told)
 
 
 def tasks_in(
@@ -128,11 +128,11 @@ def tasks_in(
 
     With a task come its stepper, the state in which it begins, and the point of its fault, if any.
     """
-    space, state, move = _move_labelled(step, before, label)
+    space, state, move = _find_move_by_label(step, before, label)
     stepper, node = space.stepper, state[1]
     for task, fault_at in space.tasks_of_move(state, move):
-        yield stepper, stepper.parts_of(node), task, fault_at
-        node = stepper.effects(node, stepper.work(task))[0][0]
+        yield stepper, stepper.decode_state(node), task, fault_at
+        node = stepper.run_task(node, stepper.intern_work(task))[0][0]
 
 
 def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:

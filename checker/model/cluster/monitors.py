@@ -227,8 +227,8 @@ def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.no_record_is_served_at_or_above_the_horizon)
 def _horizon_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield the last offset that a read served, the range's segments and its durable mark."""
-    if (end := _served_up_to(it, it.range_id)) and not isinstance(it.reply, Refusal):
+    """Yield the last offset that a read served, the range's segments and its durable offset."""
+    if (end := _end_of_served_records(it, it.range_id)) and not isinstance(it.reply, Refusal):
         front = cluster.front
         yield end - 1, _listed_segments(front.view, it.range_id), front.durable.get(it.range_id, 0)
 
@@ -236,13 +236,14 @@ def _horizon_cases(it: Read, cluster: Cluster) -> Cases:
 # Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.
 @monitor_for(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
 def _recovery_cases(it: Measured, _: Cluster) -> Cases:
+    """Yield the recovered segment, its replicas' answers, and the end that was chosen."""
     yield it.segment, it.answers, it.end
 
 
 # While other holes are open, an acknowledgement may be false or outlive its topic.
 @monitor_for(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
 def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
-    """Yield each durable mark that rose, with the range's head and the ends of its copies."""
+    """Yield each durable offset that rose, with the range's head and the ends of its copies."""
     for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
         is_higher = mark > it.before.durable.get(range_id, 0)
         if is_higher and (
@@ -254,7 +255,7 @@ def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
 def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield where a read stopped in its own range, with the segments and the durable mark."""
+    """Yield where a read assumed its range to end, with the segments and the durable offset."""
     front = cluster.front
     for source, stop in _assumed_ends(it, front.view):
         if source == it.range_id:
@@ -288,7 +289,7 @@ def _sealed_read_cases(it: Read, cluster: Cluster) -> Cases:
             yield listed.replicas, each, isinstance(it.reply, Refusal)
 
 
-def _served_up_to(it: Read, source: RangeId) -> int:
+def _end_of_served_records(it: Read, source: RangeId) -> int:
     """Return the offset after the last record of a range that a store gave to a read, or 0."""
     given = (each.records for each in it.asked if each.segment_id.range_id == source)
     return max(((each[-1].offset or 0) + 1 for each in given if each), default=0)
@@ -308,7 +309,7 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
     elif it.call == "read" and isinstance(it.reply, Records):
         return
     for source in sources[first:last]:
-        stop = max(offset if source == sources[first] else 0, _served_up_to(it, source))
+        stop = max(offset if source == sources[first] else 0, _end_of_served_records(it, source))
         if not any(each.segment_id.range_id == source and each.offset >= stop for each in it.asked):
             yield source, stop
 
@@ -379,6 +380,7 @@ def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_move_replaces_only_what_its_sender_saw)
 def _applied_move_cases(it: Applied, cluster: Cluster) -> Cases:
+    """Yield a replica change and the placement before and after, unless cleanly refused."""
     for before, now, is_refused in _move_cases(it, cluster):
         if not is_refused or now != before:
             yield it.command, before, now
@@ -421,7 +423,7 @@ def _removal_cases(it: Removed, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
 def _sweep_cases(it: Swept, _: Cluster) -> Cases:
-    """Return for each stored segment its entry, and whether the sweep doubts it and deletes it."""
+    """Return for each stored segment its entry, and if the sweep is unsure of it or deletes it."""
     listed = it.metadata.segments
     return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
 

@@ -70,7 +70,7 @@ class Audit(NamedTuple):
     """
 
 
-def _is_starting(_messages: Tasks, budget: Budget | None) -> bool:
+def _has_fixed_acts_left(_messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and bool(budget.start)
 
 
@@ -98,12 +98,12 @@ class OpenSpace(Space):
         start += tuple(Task("", "", (), line) for line in script.steps)
         budget = Budget(script.acts, faults, Used((0,) * script.frontends), start)
         super().__init__(stepper, {"messages": (), "budget": budget})
-        self.ended = self.agenda(((), None))
+        self.ended = self.intern_agenda(((), None))
         steps = (
             ("the audit", "audit", _may_audit),
             ("a message arrives", "message", _has_messages),
             ("an act begins", "act", _may_begin_act),
-            ("the start goes on", "start", _is_starting),
+            ("the start goes on", "start", _has_fixed_acts_left),
         )
         self.steps = tuple(
             (name, rule, Guard(self.names[:2], guard))
@@ -118,7 +118,7 @@ class OpenSpace(Space):
         self._is_own: Callable[[tuple[str, ...]], bool] = bool
 
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
-        """Restrict the search to one share of the runs; call this before it begins.
+        """Restrict the search to one part of a split search; call this before it begins.
 
         A run is kept if `is_own` accepts its first script lines, sorted. `acts` is the number
         of these lines.
@@ -134,9 +134,9 @@ class OpenSpace(Space):
         transit.
         """
         messages, budget = parts
-        if _is_starting(*parts):
+        if _has_fixed_acts_left(*parts):
             left = partial(self._remaining_work, messages, budget._replace(start=budget.start[1:]))
-            return [Option(START, self.stepper.work(budget.start[0]), left)]
+            return [Option(START, self.stepper.intern_work(budget.start[0]), left)]
         return [
             option
             for at, task in enumerate(messages)
@@ -168,7 +168,7 @@ class OpenSpace(Space):
         return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Return the options to begin the act `line`; none if the run is in another share."""
+        """Return the ways to begin the act `line`; none if another part searches this run."""
         task = parse_task(line, is_whole=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
@@ -191,7 +191,8 @@ class OpenSpace(Space):
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
             budget_left = budget._replace(faults=budget.faults - is_faulty)
             left = partial(self._remaining_work, messages, budget_left)
-            yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
+            work = self.stepper.intern_work(task, is_faulty=is_faulty)
+            yield Option(step, work, left, step == ACT)
 
     def _remaining_work(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
         """Return the messages in transit after a step, and the remaining budget.
@@ -229,7 +230,7 @@ class OpenSpace(Space):
 
     def _audit_from_lines(self, lines: tuple[str, ...]) -> Audit:
         if lines not in self._audits:
-            work = self.stepper.work(parse_task(lines[0], is_whole=True))
+            work = self.stepper.intern_work(parse_task(lines[0], is_whole=True))
             self._audits[lines] = Audit(
                 work, self._audit_from_lines(lines[1:]) if lines[1:] else None, {}
             )
@@ -243,14 +244,14 @@ class OpenSpace(Space):
         """
         found = audit.found.get((node, notes))
         if found is None:
-            ((after, done),) = self.stepper.effects(node, audit.work)
-            noted, verdict = self.stepper.judged(notes, done.told)
+            ((after, done),) = self.stepper.run_task(node, audit.work)
+            noted, verdict = self.stepper.judge_facts(notes, done.told)
             found = after, noted, verdict
             if audit.rest is not None and not verdict.broken:
                 after, noted, later = found = self._run_audit(audit.rest, after, noted)
                 if not verdict.met <= later.met:
                     met = verdict.met | later.met
-                    found = after, noted, self.stepper.verdict(later.broken, met, noted)
+                    found = after, noted, self.stepper.intern_verdict(later.broken, met, noted)
             audit.found[node, notes] = found
         return found
 
@@ -259,9 +260,9 @@ class OpenSpace(Space):
         _, node, notes = state
         audit: Audit | None = self._audit_for_state(node)
         while audit is not None:
-            ((node, done),) = self.stepper.effects(node, audit.work)
+            ((node, done),) = self.stepper.run_task(node, audit.work)
             yield audit.work.task, self.stepper.label(audit.work.task, notes, done)
-            notes, verdict = self.stepper.judged(notes, done.told)
+            notes, verdict = self.stepper.judge_facts(notes, done.told)
             audit = None if verdict.broken else audit.rest
 
     def label(self, state: State, move: Move) -> str:

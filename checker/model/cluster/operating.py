@@ -86,7 +86,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 
 
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
-    """Return whether a topic may be created, given the pending wipes of a deleted namesake."""
+    """Return whether a topic may be created while a deleted one of its name still has copies."""
     rule = cluster.rules.is_name_free
     if rule is None or cluster.setup.is_joined:
         return True
@@ -99,7 +99,7 @@ def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bo
     """Create a topic, or fail if a deleted topic of that name could still accept a batch."""
     is_overlapped = has_waited and not cluster.is_whole
     if not _is_name_free(cluster, topic):
-        cluster.respond(Failed("name_in_use"), is_overlapped=is_overlapped)
+        cluster.report_reply(Failed("name_in_use"), is_overlapped=is_overlapped)
         return
     if has_waited:
         cluster.detail(f"{cluster.name} sends create_topic")
@@ -107,18 +107,18 @@ def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bo
     _report_setting(cluster, reply, {(topic, "keys"): 1 << size}, is_overlapped=is_overlapped)
 
 
-def _deletable(now: Situation) -> list[TopicName]:
+def _deletable_topics(now: Situation) -> list[TopicName]:
     """Return the topics that may be deleted. No caller of today's Malachi deletes one."""
     return [] if now.setup.is_today else now.topics
 
 
-def _end_lines(now: Situation) -> Lines:
-    yield from (f"F deletes {topic}" for topic in _deletable(now))
+def _end_topic_lines(now: Situation) -> Lines:
+    yield from (f"F deletes {topic}" for topic in _deletable_topics(now))
     yield from (f"F seals {topic}" for topic in now.either((), now.open_topics))
     yield from now.either((), ["F seals v in vain", "F deletes v in vain"])
 
 
-@act(r"F (seals|deletes) (\w+)", "topic", _end_lines, is_searched=True)
+@act(r"F (seals|deletes) (\w+)", "topic", _end_topic_lines, is_searched=True)
 def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
     """Seal or delete a topic, after which none of its keys is served."""
     if verb == "seals":
@@ -135,7 +135,7 @@ def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
 @act(
     r"F deletes (\w) and creates it again",
     "topic",
-    lambda now: (f"F deletes {each} and creates it again" for each in _deletable(now)),
+    lambda now: (f"F deletes {each} and creates it again" for each in _deletable_topics(now)),
     is_searched=True,
 )
 def create_again(cluster: Cluster, topic: TopicName) -> None:
@@ -208,7 +208,7 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
         cluster.report(facts.RemovalAsked(records))
         for broker in sorted(cluster.copies(segment_id)):
             cluster.emit(Missed(broker))
-    cluster.respond(reply)
+    cluster.report_reply(reply)
 
 
 def _move_lines(now: Situation) -> Lines:
@@ -240,7 +240,7 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     if old is not None and not _is_definite_refusal(reply):
         cluster.report(facts.MoveAsked(segment_id, len({*old.replica_set} - {*brokers})))
     if verb == "moves" or not error_of(reply):
-        cluster.respond(reply)
+        cluster.report_reply(reply)
     else:
         cluster.say(f"it fails with {error_of(reply)}")
     if not brokers:
@@ -250,7 +250,7 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
 @act("F sends an unknown command", "topic", lambda _: ["F sends an unknown command in vain"])
 def send_unknown(cluster: Cluster) -> None:
     """Send a command that the control plane does not know, as a later Malachi version might."""
-    cluster.respond(_send_command(cluster, commands.OtherCommand('["later"]')))
+    cluster.report_reply(_send_command(cluster, commands.OtherCommand('["later"]')))
 
 
 def _broker_lines(now: Situation) -> Lines:
@@ -265,7 +265,7 @@ def _broker_lines(now: Situation) -> Lines:
 def hear_of_brokers(cluster: Cluster, names: str) -> None:
     """Tell the acting frontend the current list of brokers."""
     heard = cluster.rules.set_brokers(cluster.front, brokers_named(names))
-    cluster.respond(heard)
+    cluster.report_reply(heard)
     if isinstance(heard, Frontend):
         cluster.front = heard
         cluster.report(facts.Informed(brokers=brokers_named(names)))
@@ -322,12 +322,12 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
     cluster.report(facts.Changed(is_known=False))
 
 
-def _hold_lines(now: Situation) -> Lines:
+def _hold_topic_lines(now: Situation) -> Lines:
     for topic in now.topics:
         yield f"{topic} is {'released' if topic in now.listed.migrating else 'held'} by its vnode"
 
 
-@act(r"([tu]) is (held|released) by its vnode", "topic", _hold_lines)
+@act(r"([tu]) is (held|released) by its vnode", "topic", _hold_topic_lines)
 def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
     """[RNG-35] Begin or end a topic's migration, during which the topic accepts no command."""
     command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
@@ -382,7 +382,7 @@ def _report_setting(
 
     The new `values` are reported too, unless the request certainly failed.
     """
-    is_confirmed = cluster.respond(reply, is_overlapped=is_overlapped)
+    is_confirmed = cluster.report_reply(reply, is_overlapped=is_overlapped)
     if not _is_definite_refusal(reply):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
 

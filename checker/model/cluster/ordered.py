@@ -46,7 +46,7 @@ class RunStep(NamedTuple):
         what = self.line or "goes on" + f" with message {self.message}" * (self.message > 1)
         return f"{self.act}: {what}" + (f", but {' and '.join(self.faults)}" if self.faults else "")
 
-    def take(self, messages: Tasks) -> tuple[Task, Tasks]:
+    def take_task(self, messages: Tasks) -> tuple[Task, Tasks]:
         """Return the task that this step runs, and the messages that are still under way then."""
         if self.line:
             task = parse_task(self.line, is_whole=False)
@@ -57,14 +57,14 @@ class RunStep(NamedTuple):
                 task, messages = messages[at], messages[:at] + messages[at + 1 :]
         return task._replace(words=str(self), fault=" and ".join(self.faults)), messages
 
-    def mark(self, sent: Sequence[Task]) -> Tasks:
-        """Return the messages that this step has sent, marked as those of its act."""
+    def tag_messages(self, sent: Sequence[Task]) -> Tasks:
+        """Return the messages `sent`, each labelled with the number of this step's act."""
         words = str(RunStep(self.act))
         return tuple(each._replace(words=words) for each in sent)
 
 
 @lru_cache(1 << 12)
-def step_of(text: str) -> RunStep:
+def parse_step(text: str) -> RunStep:
     """Parse a line of `steps` in which `scripts.mistakes_in` has found no mistake."""
     said = STEP.fullmatch(text)
     assert said is not None, "it is a step"
@@ -91,7 +91,7 @@ class OrderedSpace(OpenSpace):
         self._breaking, self._also_broken = self.first, frozenset[str]()
 
     def add_violations(self, transitions: int, names: frozenset[str]) -> None:
-        """Let the transition after so many others also break these invariants."""
+        """Make the transition number `transitions` (from 0) also break the named invariants."""
         self._breaking, self._also_broken = self.first, names
         for _ in range(transitions if names else 0):
             self._breaking = super().moves(self._breaking)[0][1]
@@ -103,7 +103,7 @@ class OrderedSpace(OpenSpace):
             return found
         ((number, (_, node, notes), verdict, option, done),) = found
         broken, met = verdict.broken | self._also_broken, verdict.met | self._also_broken
-        verdict = self.stepper.verdict(broken, met, notes)
+        verdict = self.stepper.intern_verdict(broken, met, notes)
         return [(number, (self.ended, node, notes), verdict, option, done)]
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
@@ -111,13 +111,13 @@ class OrderedSpace(OpenSpace):
         messages, budget = parts
         if not _may_go_on(messages, budget):
             return ()
-        step = step_of((budget.start or messages)[0].words)
-        task, others = step.take(messages)
-        left = partial(_remaining, step, others, budget._replace(start=budget.start[1:]))
-        return [Option(MESSAGE, self.stepper.work(task), left)]
+        step = parse_step((budget.start or messages)[0].words)
+        task, others = step.take_task(messages)
+        left = partial(_remaining_work, step, others, budget._replace(start=budget.start[1:]))
+        return [Option(MESSAGE, self.stepper.intern_work(task), left)]
 
     def _audit_for_state(self, node: Node) -> Audit:
-        seen: Sequence[Any] = self.stepper.parts_of(node)[-4:]
+        seen: Sequence[Any] = self.stepper.decode_state(node)[-4:]
         control, disks, around, callers = seen
         setup, wipes = self.stepper.setup, callers.wipes
         now = Situation(setup, control, disks, around, Used(()), is_wide=True, wipes=wipes)
@@ -128,5 +128,5 @@ def _may_go_on(messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and bool(budget.start or messages)
 
 
-def _remaining(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-    return sent.mark_stale(messages) + step.mark(sent.following + sent.late), budget
+def _remaining_work(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
+    return sent.mark_stale(messages) + step.tag_messages(sent.following + sent.late), budget

@@ -15,7 +15,7 @@ from malachi_model.checker.model.cluster.cluster import (
     segment_entry,
 )
 from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, route_to_leader
-from malachi_model.checker.model.cluster.situation import LETTERS, Lines, Situation, about
+from malachi_model.checker.model.cluster.situation import LETTERS, Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import (
     POLICIES,
     TOPIC,
@@ -63,7 +63,7 @@ def _produce_lines(now: Situation, ending: str = "") -> Lines:
     """Yield the lines that produce records. The open search takes one record for each range."""
     if now.is_wide:
         for topic, keys in product(now.open_topics, BATCHES):
-            yield f"F produces {now.new_records(keys)}{about(topic, 'to')}{ending}"
+            yield f"F produces {now.new_records(keys)}{topic_suffix(topic, 'to')}{ending}"
         return
     for name, letters, made in zip(now.setup.frontends, LETTERS, now.used.records, strict=False):
         for (_, block), letter in product(now.active, letters[made : made + 1]):
@@ -92,7 +92,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     def replicate(sent: Dispatch) -> ReplicateReply:
         cluster.report(facts.Aimed(sent.segment_id))
         cluster.emit(Aimed(sent.segment_id))
-        tried.append((sent, _store(cluster, sent)))
+        tried.append((sent, _deliver_batch(cluster, sent)))
         if isinstance(tried[-1][1], Appended):
             _report_sent(cluster, sent)
         return tried[-1][1]
@@ -159,7 +159,7 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
     """Deliver a batch to its primary, which stores or refuses it, and queue the reply."""
     if cluster.setup.is_joined or not sent.replica_set[1:]:
-        reply: ReplicateReply | None = _store(cluster, sent)
+        reply: ReplicateReply | None = _deliver_batch(cluster, sent)
     else:
         reply = TIMEOUT if _is_lost(cluster, sent) else _append_and_forward(cluster, request, sent)
     if cluster.injects_fault("duplicates", "the batch is duplicated"):
@@ -173,7 +173,7 @@ def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> 
     """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
     cluster.detail(f"{records_text(sent.records)} comes again")
     if cluster.is_up(sent.primary) and cluster.setup.is_joined:
-        _append(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
+        _append_batch(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
     elif cluster.is_up(sent.primary):
         _append_and_forward(cluster, None, sent)
 
@@ -184,7 +184,7 @@ def _append_and_forward(cluster: Cluster, request: Request | None, sent: Dispatc
     `request` is None for a duplicate, whose answer nobody waits for.
     """
     before = cluster.copies(sent.segment_id).get(sent.primary, Log(sent.base_offset))
-    reply = _append(cluster, sent, frozenset(), is_duplicate=request is None)
+    reply = _append_batch(cluster, sent, frozenset(), is_duplicate=request is None)
     if isinstance(reply, Sealed):
         return reply
     followers = [each for each in sent.replica_set if each != sent.primary]
@@ -211,7 +211,7 @@ def batch_reaches_follower(
         cluster.rules.append_with_quorum, sent, before, follower, old, is_reached=is_reached
     )
     if log != old:
-        cluster.keep(Copied("copy", follower, segment_id, old, log, None, sent))
+        cluster.change_copy(Copied("copy", follower, segment_id, old, log, None, sent))
     is_held = isinstance(reply, Appended)
     cluster.detail(f"{follower} {'holds' if is_held else 'does not take'} {names}")
     key, appends = (segment_id, before.end), cluster.callers.appends
@@ -270,7 +270,7 @@ def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
 
 
 def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
-    """Put a refused produce on hold for the frontend's own fence, and run `release`."""
+    """Make a refused produce wait for the frontend's own fence; retry it if that has ended."""
     cluster.say(f"{cluster.name} hears that {records_text(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
     cluster.set_callers(held=(*cluster.callers.held, held))
@@ -331,11 +331,11 @@ def _route_or_fail(cluster: Cluster, request: Request) -> bool:
     return refusal is None
 
 
-def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
+def _deliver_batch(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     """Deliver a batch to its primary, and return the reply that reaches the frontend."""
     if _is_lost(cluster, sent):
         return TIMEOUT
-    reply = _append(cluster, sent, _reached_followers(cluster, sent))
+    reply = _append_batch(cluster, sent, _reached_followers(cluster, sent))
     is_lost = not isinstance(reply, Sealed) and cluster.injects_fault(
         "batches", "the answer is lost"
     )
@@ -350,7 +350,7 @@ def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
     return cluster.injects_fault("batches", "the batch is lost")
 
 
-def _append(
+def _append_batch(
     cluster: Cluster, sent: Dispatch, reached: frozenset[Broker], *, is_duplicate: bool = False
 ) -> ReplicateReply:
     """Store a batch at its primary and the followers in `reached`; report it, return the reply."""
@@ -359,12 +359,13 @@ def _append(
     copies, reply = _copies_after_append(cluster, sent, reached)
     old, log = before.get(primary), copies.get(primary, Log(sent.base_offset))
     own = reply if isinstance(reply, Sealed) else Appended(Offset(log.end - 1))
-    cluster.keep(Copied("append", primary, segment_id, old, log, own, sent, reached))
+    cluster.change_copy(Copied("append", primary, segment_id, old, log, own, sent, reached))
     copied = [
         each for each in sorted(copies) if each != primary and copies[each] != before.get(each)
     ]
     for each in copied:
-        cluster.keep(Copied("copy", each, segment_id, before.get(each), copies[each], None, sent))
+        change = Copied("copy", each, segment_id, before.get(each), copies[each], None, sent)
+        cluster.change_copy(change)
     if isinstance(reply, Sealed):
         cluster.detail(f"{segment_name(segment_id)} is fenced and refuses {names}")
         return reply
@@ -415,7 +416,7 @@ def _acknowledge(
     """Report records as acknowledged at `placements`, and recount the copies on the disks."""
     cluster.say(f"{cluster.name} acknowledges {records_text(records)}")
     cluster.report(facts.Acknowledged(records, placements, cluster.fenced_end(records[0])))
-    cluster.count_copies()
+    cluster.report_copy_counts()
     cluster.emit(Promised(placements))
 
 

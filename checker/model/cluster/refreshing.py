@@ -113,7 +113,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Install the read `number` unless outdated; recover if `is_recovering`."""
+    """[RFR-3, RFR-4] Make read `number` the view unless outdated; recover if `is_recovering`."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -127,12 +127,12 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
         place = next(at for at, each in enumerate(begun) if each is own.read)
         kept = rules.still_to_install(begun, place)
         others = [
-            Refresh(each.number, _with_journal(each, journal) if is_kept else None)
+            Refresh(each.number, _read_with_later_commands(each, journal) if is_kept else None)
             for each in others
             for is_kept in [any(each.read is one for one in kept)]
         ]
         tell = (cluster.tell,) if rules.is_told_again else ()
-        before, read = cluster.front.view, _with_journal(own, journal)
+        before, read = cluster.front.view, _read_with_later_commands(own, journal)
         cluster.front = rules.install(cluster.front, read, *tell)
         replayed, view = (*read.since, *journal), cluster.front.view
         cluster.emit(Installed(before, read.view, replayed, view, read.since, read.unread))
@@ -145,7 +145,7 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
         _recover_at_once(cluster)
 
 
-def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
+def _read_with_later_commands(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
     """Return a pending read of the control plane, with the commands sent since it began.
 
     They come from the frontend's journal, and are replayed when the read replaces the view.
@@ -326,7 +326,7 @@ def _send_tail_to_followers(cluster: Cluster, segment_id: SegmentId, segment: Se
 def _apply_recovery(
     cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
 ) -> None:
-    """Apply and report recovery `number`; `empty` are the ranges that have no segments."""
+    """Give the frontend the range ends in `heard`, and report that recovery `number` has ended."""
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)
@@ -343,7 +343,7 @@ def _apply_recovery(
 
 
 def _record_unconfirmed_ends(cluster: Cluster, heard: Heard) -> None:
-    """[REP-21] Save unconfirmed ends and drop known ones; saving outdates pending recoveries."""
+    """[REP-21] Store unconfirmed range ends, which voids pending recoveries; drop known ones."""
     name, doubts = cluster.name, cluster.callers.doubts
     for segment_id, end in heard.ends:
         key = name, segment_id.range_id

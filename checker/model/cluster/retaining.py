@@ -75,7 +75,7 @@ def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None
 def sweep_disks(
     cluster: Cluster, before: tuple[SegmentId, ...], view: View, unread: frozenset[VnodeId]
 ) -> None:
-    """[REP-19] Delete the copies that `view` does not list, of segments already stored `before`."""
+    """[REP-19] Delete the copies of those segments in `before` that `view` does not list."""
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("the sweep compares that with the disks")
@@ -97,7 +97,7 @@ def sweep_disks(
 
 @message
 def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool) -> None:
-    """Refresh, report the segments over a limit, and if `is_removing` expire those allowed."""
+    """Refresh, report segments over a limit, and if `is_removing` expire those that may go."""
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("retention reads the control plane")

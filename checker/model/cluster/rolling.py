@@ -6,7 +6,7 @@ from malachi_model.checker.model.calls.rules import RangeIds
 from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, arrival, message
 from malachi_model.checker.model.cluster.producing import release
 from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
-from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named, segment_name
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
@@ -89,7 +89,7 @@ def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, Byte
     """Fence a roll's primary for the sender `who`; return its end and size, or None on a fault."""
     if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence is lost"):
         return None
-    closed = cluster.close(who, roll.segment_id, roll.primary, roll.start_offset)
+    closed = cluster.fence_copy(who, roll.segment_id, roll.primary, roll.start_offset)
     if cluster.injects_fault("fences", "the fence gets no answer"):
         cluster.report_disruption()
         return None
@@ -99,7 +99,7 @@ def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, Byte
 def _sweep_lines(now: Situation) -> Lines:
     for topic in dict.fromkeys(each.range_id.topic for each, _ in now.heads):
         for age in ("", f" what is {now.setup.window} old"):
-            yield f"F sweeps{age}{about(topic, 'in')}"
+            yield f"F sweeps{age}{topic_suffix(topic, 'in')}"
 
 
 @act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?", "roll", _sweep_lines)
@@ -134,7 +134,7 @@ def sweep_and_fence(cluster: Cluster) -> None:
 
 
 def _reshape_lines(now: Situation) -> Lines:
-    """Yield the lines that split a range or merge two; if the situation is wide, wrong ones too."""
+    """Yield the script lines that split or merge ranges; in a random run, invalid ones too."""
     wanted = [([each], is_splittable(block)) for each, block in now.active]
     for (one, first), (other, second) in combinations(now.active, 2):
         wanted.append(([one, other], one.topic == other.topic and are_buddies(first, second)))
@@ -172,14 +172,14 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
         # A script may also name a range that an earlier fault has kept from being made.
         listed = vnodes.merged(cluster.control).ranges
         has_cause = has_waited or not all(each in listed for each in parents)
-        cluster.respond(reply, is_overlapped=has_cause and not cluster.is_whole)
+        cluster.report_reply(reply, is_overlapped=has_cause and not cluster.is_whole)
         return
     ready = parents[: len(ready) + 1]
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
     if roll is None:
         next_parent(cluster, parents, ready, has_waited)
     elif not (closed := _fence_primary(cluster, OPERATOR, roll)):
-        cluster.respond(TIMEOUT, what="the reshape")
+        cluster.report_reply(TIMEOUT, what="the reshape")
     else:
         tails = [_tail_of(roll, closed[0])]
         write_back(cluster, tails, parent_answers, parents, ready, roll, *closed)
@@ -191,7 +191,7 @@ def parent_answers(
 ) -> None:
     """Answer the fence of a split or merge, or fail if too few replicas hold the last records."""
     if not may_seal(cluster, _tail_of(roll, end)):
-        cluster.respond(TIMEOUT, what="the reshape")
+        cluster.report_reply(TIMEOUT, what="the reshape")
     elif cluster.setup.is_today:
         parent_is_closed(cluster, parents, ready, roll, end, size)
     else:
@@ -211,7 +211,7 @@ def parent_is_closed(
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
     if isinstance(reply, Refusal):
-        cluster.respond(reply, is_overlapped=not cluster.is_whole, what="the reshape")
+        cluster.report_reply(reply, is_overlapped=not cluster.is_whole, what="the reshape")
     elif cluster.setup.is_today:
         next_parent(cluster, parents, ready, True)
     else:
@@ -248,7 +248,7 @@ def jump(cluster: Cluster, by: str) -> None:
 
 
 def _settle_lines(now: Situation) -> Lines:
-    """Yield the line that ends the excuse of earlier faults, if none of them lasts."""
+    """Yield the line `things settle at once`, if no message is under way and no fault lasts."""
     around = now.around
     if now.is_idle and not (around.down or around.isolated or around.damaged or around.skews):
         yield "things settle at once"

@@ -48,7 +48,7 @@ def _act_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
 
 @cache
 def kinds_of_acts() -> tuple[str, ...]:
-    """Return the kinds that acts declare: `FIRST_KINDS`, and then the others by name."""
+    """Return all kinds of acts: those in `FIRST_KINDS`, and then any others alphabetically."""
     declared = {each.kind for each in ACTS.values() if each.kind}
     return (*FIRST_KINDS, *sorted(declared.difference(FIRST_KINDS)))
 

@@ -39,10 +39,10 @@ control plane before and after.
 """
 
 
-def search_of(
+def create_cluster_search(
     model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
 ) -> "ClusterSearch | None":
-    """Return a `ClusterSearch`, or None if the model has goals, limits or laws that it lacks."""
+    """Return a `ClusterSearch`, or None if the model has features that it cannot check."""
     if model.goals or model.limits or progress_goals(model):
         return None
     if any(law.reads != (WATCHED,) for law in model.laws):
@@ -84,7 +84,7 @@ class ClusterSearch:
         return self._report()
 
     def _check_layer(self) -> bool:
-        """Return whether an invariant has been broken so far.
+        """Check the latest layer, and return whether any invariant has been broken so far.
 
         First checks the state invariants on each value of the control plane that is new in the
         latest layer of the search.
@@ -118,7 +118,7 @@ class ClusterSearch:
                     if after not in parents:
                         parents[after] = state
                         following.append(after)
-            self._judge(some, cases)
+            self._count_and_judge(some, cases)
         self.starts.append(before)
         self.layer = following
         return True
@@ -128,7 +128,7 @@ class ClusterSearch:
         for step in self.model.steps:
             run_rule(step, self.space.values_of(state))
 
-    def _judge(self, states: list[State], cases: list[Case]) -> None:
+    def _count_and_judge(self, states: list[State], cases: list[Case]) -> None:
         """Count the transitions `cases` out of `states`; record the first that is a violation."""
         known = len(self._cases)
         self._cases.update(cases)
@@ -158,7 +158,7 @@ class ClusterSearch:
         return Verdicts(harm.broken & names | other.broken, harm.met & names | other.met, known)
 
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
-        """Judge the control plane's change in step `place`; `numbers` encode its two values."""
+        """Judge how the step at index `place` changes the control plane (two interned values)."""
         step = self.model.steps[place]
         watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
         given: Any = (step, *watched)

@@ -56,7 +56,7 @@ class Used(NamedTuple):
         return Used(records, self.commits + (task.name == "commit"))
 
 
-def about(topic: TopicName, word: str) -> str:
+def topic_suffix(topic: TopicName, word: str) -> str:
     """Return the words that name a topic in a line, such as ` to u`; none for the topic `t`."""
     return "" if topic == TOPIC else f" {word} {topic}".replace("  ", " ")
 
@@ -86,12 +86,12 @@ class Situation:
         """Whether it is known that no message is under way."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:
-        """Return `many` if the situation is wide, and otherwise `few`."""
+        """Return `many` in a random run, and `few` in the open search."""
         return many if self.is_wide else few
 
     @cached_property
     def listed(self) -> Metadata:
-        """What the control plane lists."""
+        """The control plane's metadata; in the open search, only that of the vnode of `t`."""
         control = self.control
         return vnodes.merged(control) if self.is_wide else vnodes.metadata_of(control, TOPIC)
 
@@ -141,7 +141,7 @@ class Situation:
         )
 
     def by_each_frontend(self, lines: Iterable[str]) -> Lines:
-        """Yield each line that has an `F` once for each frontend, and each other line once."""
+        """Yield the lines with `F` replaced by each frontend; a line without `F` comes once."""
         names = self.setup.frontends
         return (
             line.replace("F", name)

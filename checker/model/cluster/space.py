@@ -99,8 +99,8 @@ class Space(ABC):
             if step is not None and option.step != step:
                 continue
             ways = effects.get(option.work)
-            for after, done in stepper.effects(node, option.work) if ways is None else ways:
-                noted, verdict = judged.get(done.told) or stepper.judged(notes, done.told)
+            for after, done in stepper.run_task(node, option.work) if ways is None else ways:
+                noted, verdict = judged.get(done.told) or stepper.judge_facts(notes, done.told)
                 left = option.agendas.get(done.sent) or self._agenda_after(option, done.sent)
                 if verdict.broken and self.ended:
                     left = self.ended
@@ -110,22 +110,22 @@ class Space(ABC):
         return found
 
     def _agenda_after(self, option: Option, sent: Sent) -> Agenda:
-        return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
+        return option.agendas.setdefault(sent, self.intern_agenda(option.leaves(sent)))
 
-    def agenda(self, parts: Parts) -> Agenda:
+    def intern_agenda(self, parts: Parts) -> Agenda:
         """Return the shared `Agenda` object for these remaining acts, messages and faults."""
         return self._agendas.setdefault(parts, Agenda(parts))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
         """Build a state from the values of its components, given in the order of `names`."""
         stepper, own = self.stepper, self._own
-        node = stepper.node_of(values[own:-1])
-        return self.agenda(tuple(values[:own])), node, stepper.notes_of(values[-1])  # type: ignore[arg-type]
+        node = stepper.encode_state(values[own:-1])
+        return self.intern_agenda(tuple(values[:own])), node, stepper.encode_history(values[-1])  # type: ignore[arg-type]
 
     def values_of(self, state: State) -> Parts:
         """Return the values of a state's components."""
         agenda, node, notes = state
-        return (*agenda.parts, *self.stepper.parts_of(node), self.stepper.history_of(notes))
+        return (*agenda.parts, *self.stepper.decode_state(node), self.stepper.decode_history(notes))
 
     def label(self, state: State, move: Move) -> str:
         """Return the description of a transition for a trace."""
@@ -142,5 +142,5 @@ class Space(ABC):
         """
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
-        dones = [each for _, each in self.stepper.effects(state[1], option.work)]
+        dones = [each for _, each in self.stepper.run_task(state[1], option.work)]
         return [(option.work.task, dones.index(done) + 1 if option.work.is_faulty else None)]  # type: ignore[arg-type]

@@ -34,15 +34,15 @@ from malachi_model.checker.model.cluster.state import (
 )
 from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.facts import Acting, Fact
-from malachi_model.checker.model.promises.harm import broken_and_met
+from malachi_model.checker.model.promises.harm import check_answers
 from malachi_model.checker.model.promises.notes import (
     OF_EXPOSURE,
     OF_HISTORY,
     Configuration,
     History,
-    flattened,
+    flatten_history,
     initial_history,
-    unflattened,
+    unflatten_history,
 )
 from malachi_model.checker.model.promises.observer import Observer, observe
 from malachi_model.reference import refreshing, vnodes
@@ -200,11 +200,11 @@ class _Parts(dict[int, Any]):
         if at in {SURROUNDINGS, CALLERS}:
             value = Fields(self.reads, OF_SURROUNDINGS if at == SURROUNDINGS else OF_CALLERS)
         else:
-            value = self.reads.read(self.place(at))
+            value = self.reads.read(self.position_of(at))
         self[at] = value
         return value
 
-    def place(self, at: int) -> int:
+    def position_of(self, at: int) -> int:
         """Return the position in `Node.numbers` of the state variable with index `at`."""
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
@@ -212,7 +212,7 @@ class _Parts(dict[int, Any]):
         """Return the position and new number of each value that the task changed."""
         touched: list[tuple[int, Hashable]] = []
         for at, value in self.items():
-            touched += value.touched() if type(value) is Fields else [(self.place(at), value)]
+            touched += value.touched() if type(value) is Fields else [(self.position_of(at), value)]
         return self.reads.changes(touched)
 
 
@@ -271,7 +271,7 @@ class Stepper:
         self._phrases: dict[tuple[Notes, Done], str] = {}
         STEPPERS.add(self)
 
-    def forget(self) -> None:
+    def clear_memos(self) -> None:
         """Clear the memoised results of all tasks, so that the rules are run again."""
         for memo in (self._trees, self._calls, self._wholes):
             memo.clear()
@@ -280,13 +280,13 @@ class Stepper:
 
     # One object for each value
 
-    def node_of(self, parts: Sequence[Any]) -> Node:
+    def encode_state(self, parts: Sequence[Any]) -> Node:
         """Encode a cluster state, without the observer's history, as a shared `Node`."""
         around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
         callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
         return self._intern_node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
-    def parts_of(self, node: Node) -> Parts:
+    def decode_state(self, node: Node) -> Parts:
         """Decode a `Node` into the state variables: frontends, control plane and so on."""
         if node not in self._made:
             held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
@@ -294,15 +294,15 @@ class Stepper:
             self._made[node] = (*held[FIELDS:], around, callers)
         return self._made[node]  # type: ignore[no-any-return]
 
-    def notes_of(self, history: History) -> Notes:
-        """Return the interned `Notes` for an observer's history."""
-        return self._intern_notes(self.values.numbers(flattened(history)))
+    def encode_history(self, history: History) -> Notes:
+        """Encode the observer's history as a shared `Notes` object."""
+        return self._intern_notes(self.values.numbers(flatten_history(history)))
 
-    def history_of(self, notes: Notes) -> History:
+    def decode_history(self, notes: Notes) -> History:
         """Decode interned `Notes` into the observer's history."""
         if notes not in self._made:
             held = [self.values[each] for each in notes.numbers]
-            self._made[notes] = unflattened(held, self.setup.frontends)
+            self._made[notes] = unflatten_history(held, self.setup.frontends)
         return self._made[notes]  # type: ignore[no-any-return]
 
     def _intern_node(self, numbers: tuple[int, ...]) -> Node:
@@ -311,11 +311,11 @@ class Stepper:
     def _intern_notes(self, numbers: tuple[int, ...]) -> Notes:
         return self._notes.get(numbers) or self._notes.setdefault(numbers, Notes(numbers))
 
-    def work(self, task: Task, *, is_faulty: bool = False) -> Work:
+    def intern_work(self, task: Task, *, is_faulty: bool = False) -> Work:
         """Return the interned `Work` for a task, with or without a fault."""
         return self._intern(Work, task, is_faulty)  # type: ignore[no-any-return]
 
-    def verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
+    def intern_verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
         """Return the shared `Verdict` for these broken invariants and met preconditions.
 
         If an invariant is broken, it includes the triggered holes from `notes`, the observer's
@@ -332,7 +332,7 @@ class Stepper:
 
     # The cluster
 
-    def effects(self, node: Node, work: Work) -> tuple[tuple[Node, Done], ...]:
+    def run_task(self, node: Node, work: Work) -> tuple[tuple[Node, Done], ...]:
         """Run a task in the state `node`, and return each possible (next state, result) pair.
 
         There is one pair without a fault, or one for each place where a fault can hit.
@@ -340,7 +340,7 @@ class Stepper:
         found = node.effects.get(work)
         if found is None:
             if work.is_faulty:
-                ((_, plain),) = self.effects(node, self._without_fault(work))
+                ((_, plain),) = self.run_task(node, self._without_fault(work))
                 found = tuple([self._step(node, work, at + 1) for at in range(plain.chances)])
             else:
                 found = (self._step(node, work, None),)
@@ -349,7 +349,7 @@ class Stepper:
 
     def _without_fault(self, work: Work) -> Work:
         key = (work,)
-        return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
+        return self._kept.get(key) or self._kept.setdefault(key, self.intern_work(work.task))  # type: ignore[no-any-return]
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
         """Run one act or message in the state `node`; return the next state and the result.
@@ -360,7 +360,7 @@ class Stepper:
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
         if not task.is_whole:
-            done = self._recall_or_run(self._call_and_memo(work, 0, fault_at, scripted), now)
+            done = self._look_up_or_run(self._call_and_memo(work, 0, fault_at, scripted), now)
         else:
             done = self._run_atomic(work, now, fault_at, scripted)
         for place, number in done.changes:
@@ -375,10 +375,10 @@ class Stepper:
         pieces: list[Done] = []
         while pending:
             source, place = pending.pop()
-            one = self._recall_or_run(self._call_and_memo(source, place, None, scripted), now)
+            one = self._look_up_or_run(self._call_and_memo(source, place, None, scripted), now)
             if fault_at is not None and 0 < fault_at <= one.chances:
                 call = self._call_and_memo(source, place, fault_at, scripted)
-                one = self._recall_or_run(call, now)
+                one = self._look_up_or_run(call, now)
                 fault_at = None
             elif fault_at is not None:
                 fault_at -= one.chances
@@ -430,7 +430,7 @@ class Stepper:
             found = self._calls[key] = call, self._trees.setdefault(call, {})
         return found
 
-    def _recall_or_run(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
+    def _look_up_or_run(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
         """Return a call's memoised result in the state `numbers`, or run it and memoise that."""
         done: Done | None = look_up_memo(called[1], numbers)
         if done is None:
@@ -460,7 +460,7 @@ class Stepper:
 
     # The observer
 
-    def judged(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
+    def judge_facts(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
         """Let the observer process a step's facts; return its new history and the verdict."""
         found = notes.after.get(told)
         if found is None:
@@ -468,7 +468,7 @@ class Stepper:
                 notes, told
             )
             after = self._intern_notes(apply_changes(notes.numbers, changes)) if changes else notes
-            verdict = self.verdict(broken, met, after) if broken else plain
+            verdict = self.intern_verdict(broken, met, after) if broken else plain
             found = notes.after[told] = after, verdict
         return found
 
@@ -479,17 +479,17 @@ class Stepper:
         history = Fields(reads, self._of_history)
         exposures = {name: Fields(reads, places) for name, places in self._of_exposures.items()}
         observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
-        observer.take(told.facts)
+        observer.process_facts(told.facts)
         touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
-        harmed, spoken = broken_and_met(observer.answers)
+        harmed, spoken = check_answers(observer.answers)
         slipped, checked = repair_verdicts(told.facts)
         broken, met = harmed | slipped, spoken | checked
-        plain = self.verdict(frozenset(), met, notes)
+        plain = self.intern_verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
 
     def answers(self, notes: Notes, done: Done) -> Sequence[Any]:
         """Return the answers that clients got in a step, for the invariants of harm."""
-        history, told = self.history_of(notes), done.told
+        history, told = self.decode_history(notes), done.told
         return observe(self._configuration, history, told.facts, is_wrong=told.is_wrong).answers
 
     def label(self, task: Task, notes: Notes, done: Done) -> str:
@@ -497,7 +497,7 @@ class Stepper:
         said = self._phrases.get((notes, done))
         if said is None:
             observed = observe(
-                self._configuration, self.history_of(notes), done.facts, is_wrong=False
+                self._configuration, self.decode_history(notes), done.facts, is_wrong=False
             )
             said = "; ".join((*observed.phrases, UNMET) if done.scripted else observed.phrases)
             self._phrases[notes, done] = said
@@ -510,4 +510,4 @@ STEPPERS: WeakSet[Stepper] = WeakSet()
 def forget_steps() -> None:
     """Clear the memoised steps of every stepper, so that the rules are run again."""
     for stepper in STEPPERS:
-        stepper.forget()
+        stepper.clear_memos()

@@ -51,7 +51,7 @@ def write_back(
     *given: Given.args,
     **_: Given.kwargs,
 ) -> None:
-    """Send each unsafe tail to the replicas that lack it, then run `after(cluster, *given)`."""
+    """Copy each tail that too few replicas hold to the rest; then run `after(cluster, *given)`."""
     transfers = [
         Transfer(tail.segment_id, tail.source, each, copies[tail.source])
         for tail in tails
@@ -92,4 +92,4 @@ def tail_arrives(cluster: Cluster, sent: Transfer) -> None:
         cluster.detail(
             f"{sent.target} gets the tail of {segment_name(sent.segment_id)} from {sent.source}"
         )
-        cluster.put("copy", sent.segment_id, sent.target, new)
+        cluster.set_copy("copy", sent.segment_id, sent.target, new)

@@ -41,7 +41,7 @@ def stale_head_only_on_heal_node(original: Moving, front: Frontend) -> Frontend:
 )
 def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
     """[RFR-36] A refresh keeps an expired head, although the view lists a later segment."""
-    return freedoms.unlisted_head_kept(original, front)
+    return freedoms.keep_unlisted_heads(original, front)
 
 
 @defect("D07", "drop_stale_active_segments", "age", 8, SUPERSEDED)
@@ -256,7 +256,7 @@ def probe_failure_takes_range(
 @defect("D151", "seed_unrecovered_range", "roll", 5, "an_unknown_end_is_admitted")
 def plan_taken_for_an_end(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-35] A frontend trusts a range's end that it only guessed from an unanswered batch."""
-    seeded: Frontend = freedoms.guess_is_an_end(original, front, *given)
+    seeded: Frontend = freedoms.treat_guess_as_end(original, front, *given)
     return seeded
 
 

@@ -114,17 +114,17 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
     """Return the model with a second coordinator on the frontend `second`, and no step laws."""
     moved = {"coordinator": "coordinator 2", first: second}
 
-    def renamed(names: tuple[str, ...]) -> tuple[str, ...]:
+    def rename_variables(names: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(moved.get(name, name) for name in names)
 
     steps = tuple(
         replace(
             step,
             name=f"the other: {step.name}",
-            reads=renamed(step.reads),
-            writes=renamed(step.writes),
+            reads=rename_variables(step.reads),
+            writes=rename_variables(step.writes),
             rule=_second_coordinator_rule(step),
-            guard=step.guard and replace(step.guard, reads=renamed(step.guard.reads)),
+            guard=step.guard and replace(step.guard, reads=rename_variables(step.guard.reads)),
         )
         for step in model.steps
         if "coordinator" in step.reads
@@ -134,11 +134,11 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
 
 
 def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
-    def rule(*values: Hashable) -> Outcomes:
+    def relabelled_rule(*values: Hashable) -> Outcomes:
         found = step.rule(*values)
         return [relabel(each, f"{each.label}, says the other", each.values) for each in found]
 
-    return rule
+    return relabelled_rule
 
 
 def without_refreshes(model: Model) -> Model:
@@ -169,7 +169,7 @@ def _duplicate_name(step: Step) -> str:
 def _duplicating_step(step: Step) -> Step:
     """Return the step that delivers a batch, changed so that it may also create a duplicate."""
 
-    def rule(slot: Hashable, *values: Hashable) -> Outcomes:
+    def doubling_rule(slot: Hashable, *values: Hashable) -> Outcomes:
         *read, copy = values
         found = step.rule(slot, *read)
         alone = [relabel(each, each.label, (*each.values, copy)) for each in found]
@@ -193,13 +193,13 @@ def _duplicating_step(step: Step) -> Step:
         ]
 
     copy = _duplicate_name(step)
-    return replace(step, reads=(*step.reads, copy), writes=(*step.writes, copy), rule=rule)
+    return replace(step, reads=(*step.reads, copy), writes=(*step.writes, copy), rule=doubling_rule)
 
 
 def _redelivery_step(step: Step) -> Step:
     """Return the step that delivers a batch's duplicate, whose answer nobody waits for."""
 
-    def rule(copy: Hashable, *values: Hashable) -> Outcomes:
+    def redeliver(copy: Hashable, *values: Hashable) -> Outcomes:
         if not isinstance(copy, Sent):
             return []
         found = step.rule(copy, *values)
@@ -210,7 +210,7 @@ def _redelivery_step(step: Step) -> Step:
     duplicate = _duplicate_name(step)
     reads, writes = (duplicate, *step.reads[1:]), (duplicate, *step.writes[1:])
     return replace(
-        step, name=f"{step.name} once more", reads=reads, writes=writes, rule=rule, guard=None
+        step, name=f"{step.name} once more", reads=reads, writes=writes, rule=redeliver, guard=None
     )
 
 
@@ -242,7 +242,7 @@ def model_without_assumption(entry: Mapping[str, Any]) -> Model:
     return judged_by(model, {law}) if law else model
 
 
-def assumption_of(entry: dict[str, Any]) -> Assumption:
+def parse_assumption(entry: dict[str, Any]) -> Assumption:
     """Build an `Assumption` from its entry in `assumptions.toml`."""
     told = {name: entry[name] for name in entry.keys() & Assumption.__dataclass_fields__.keys()}
     return Assumption(**told, build=lambda: model_without_assumption(entry))
@@ -250,7 +250,7 @@ def assumption_of(entry: dict[str, Any]) -> Assumption:
 
 ASSUMPTIONS: tuple[Assumption, ...] = tuple(
     map(
-        assumption_of,
+        parse_assumption,
         shipped_toml("malachi_model.checker.model.findings", "assumptions.toml")["assumption"],
     )
 )

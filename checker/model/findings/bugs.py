@@ -45,8 +45,8 @@ def reachable_findings(hole: Hole) -> list[Status]:
     return [STATUSES[each] for each in hole.variants if STATUSES[each].is_reachable]
 
 
-def _bug_from(name: str, entry: Mapping[str, Any]) -> Bug:
-    """Return the bug of an entry of `bugs.toml`, completed from its hole if it is one."""
+def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
+    """Build a `Bug` from its entry in `bugs.toml`; a hole of that name supplies missing fields."""
     if (hole := _HOLES.get(name)) is None:
         return Bug(name, **entry)
     repairs = tuple(dict.fromkeys(it for each in reachable_findings(hole) for it in each.repairs))
@@ -63,7 +63,7 @@ def source_of(place: str) -> tuple[str, str]:
 _HOLES = {each.name: each for each in CAUSES}
 LISTED = shipped_toml("malachi_model.checker.model.findings", "bugs.toml")
 REPOSITORY: str = LISTED["repository"]
-BUGS: Mapping[str, Bug] = {name: _bug_from(name, each) for name, each in LISTED["bugs"].items()}
+BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
 """Malachi's bugs by name, the worst first."""
 FIXED: Mapping[str, str] = LISTED["fixed"]
 """For each known deviation that today's source no longer has, the reason."""

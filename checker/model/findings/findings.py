@@ -125,7 +125,7 @@ class Finding:
     remedy: Remedy | None = None
 
     def grounds(self) -> tuple[StepGrounds, ...]:
-        """For each step of the trace, the clauses and assumptions that permit it."""
+        """Return, for each step of the trace, the clauses and assumptions that permit it."""
         return tuple(
             StepGrounds(
                 tuple(each for each in said.split() if not each.startswith("#")),
@@ -140,7 +140,7 @@ class Finding:
 def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """Return a scope's model with rules `changes`, settings `bounds`, `law` added, and no goals."""
+    """Build a scope's model with replaced rules and bounds, `law` added, and no goals."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
@@ -175,7 +175,7 @@ def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
     return remedy
 
 
-def finding_of(entry: dict[str, Any]) -> Finding:
+def parse_finding(entry: dict[str, Any]) -> Finding:
     """Build a `Finding` from its entry in `findings.toml`, which is modified in the process."""
     remedy, law = entry.pop("remedy", None), entry["law"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
@@ -207,7 +207,7 @@ def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
 
 
 FINDINGS: tuple[Finding, ...] = tuple(
-    finding_of(entry)
+    parse_finding(entry)
     for entry in shipped_toml("malachi_model.checker.model.findings", "findings.toml")["finding"]
 )
 

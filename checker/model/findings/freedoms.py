@@ -57,12 +57,12 @@ def entry_of(front: Frontend, segment_id: SegmentId) -> Segment | None:
     return metadata_of(front.view, segment_id.range_id.topic).segments.get(segment_id)
 
 
-def guess_is_an_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401
+def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401
     """[RFR-35] Treat every offset counter as the known end of its range, even a guessed one."""
     return original(replace(front, guessed=frozenset[RangeId]()), *given)
 
 
-def heal_leaving_what_was_refused(
+def heal_caching_only_successes(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
     """[HEA-2, HEA-5] Apply a heal, but update the frontend's cache only for successful commands."""
@@ -75,12 +75,12 @@ def heal_leaving_what_was_refused(
     return front, answer
 
 
-def sweep_believed(original: Moving, front: Frontend, *given: object) -> Frontend:
+def request_rolls_unchecked(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[ROL-15] Start a roll of every requested segment, without checking it against the view."""
     return replace(original(replace(front, view=vnodes.single()), *given), view=front.view)
 
 
-def sealed_head_named(
+def roll_head_even_if_sealed(
     original: Callable[..., Roll | None], front: Frontend, range_id: RangeId
 ) -> Roll | None:
     """[ROL-24] If the view lists no active segment, fence the cached head, even a sealed one."""
@@ -89,7 +89,7 @@ def sealed_head_named(
     return original(front, range_id)
 
 
-def counter_set_under_a_head(
+def set_counter_after_refusal(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
     """[ROL-29] Set the offset counter whenever a refused batch clears a pending roll."""
@@ -99,7 +99,7 @@ def counter_set_under_a_head(
     return replace(after, offsets=after.offsets.set(range_id, end))
 
 
-def counter_healed_under_a_head(
+def set_counter_after_heal(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
     """[HEA-4] Set the offset counter to the sealed end whenever a heal clears a pending roll."""
@@ -114,7 +114,7 @@ def counter_healed_under_a_head(
     return front, answer
 
 
-def refusal_left_to_the_caller(
+def produce_keeping_sealed_head(
     original: Function, front: Frontend, *given: object
 ) -> tuple[Frontend, object]:
     """[PRD-22] Return `sealed` to the caller like any other error, and keep the cached head."""
@@ -144,12 +144,12 @@ def call_keeping_heads(original: Moving, front: Frontend, *, where: State) -> Fr
     return replace(after, heads=after.heads.update(kept))
 
 
-def retired_head_kept(original: Moving, front: Frontend) -> Frontend:
+def keep_retired_heads(original: Moving, front: Frontend) -> Frontend:
     """[RFR-13] Keep a split or merged range's cached head until the view lists it as sealed."""
     return call_keeping_heads(original, front, where=State.SEALED)
 
 
-def unlisted_head_kept(original: Moving, front: Frontend) -> Frontend:
+def keep_unlisted_heads(original: Moving, front: Frontend) -> Frontend:
     """[RFR-36] Keep a cached head that the view lacks, even if the view has a later segment."""
     return call_keeping_heads(original, front, where=State.ACTIVE)
 
@@ -160,7 +160,7 @@ def with_roll_pending(after: Frontend, before: Frontend, roll: Roll) -> Frontend
     return replace(rolling.owe_roll(after, roll), fencing=after.fencing.update(waits))
 
 
-def cached_roll_kept(original: Moving, front: Frontend) -> Frontend:
+def keep_rolls_of_cached_heads(original: Moving, front: Frontend) -> Frontend:
     """[RFR-15] At a refresh, keep the pending roll of a head that stays cached."""
     after = original(front)
     for roll in rolling.due_rolls(front):
@@ -169,7 +169,7 @@ def cached_roll_kept(original: Moving, front: Frontend) -> Frontend:
     return after
 
 
-def no_head_without_replicas(original: Moving, front: Frontend) -> Frontend:
+def keep_roll_if_head_lacks_replicas(original: Moving, front: Frontend) -> Frontend:
     """[RFR-17] At a refresh, let a later head cancel a pending roll only if it has a replica."""
     after = original(front)
     for roll in rolling.due_rolls(front):
@@ -179,7 +179,7 @@ def no_head_without_replicas(original: Moving, front: Frontend) -> Frontend:
     return after
 
 
-def heads_follow_the_listing(original: Moving, front: Frontend) -> Frontend:
+def copy_listed_replicas_to_heads(original: Moving, front: Frontend) -> Frontend:
     """[HEA-2] Give each cached head the replicas that the view lists for it, as Malachi does."""
     after = original(front)
     for range_id, head in after.heads.items():
@@ -190,7 +190,7 @@ def heads_follow_the_listing(original: Moving, front: Frontend) -> Frontend:
     return after
 
 
-def cursor_left(original: Paging, front: Frontend, *given: object) -> Page | Refusal:
+def keep_cursor_before_expired(original: Paging, front: Frontend, *given: object) -> Page | Refusal:
     """[RDG-19] Keep the cursor before expired offsets until a record after them is read."""
     page = original(front, *given)
     if not isinstance(page, Page) or not page.skips or page.skips[-1].source is not Source.SELF:
@@ -202,7 +202,7 @@ def cursor_left(original: Paging, front: Frontend, *given: object) -> Page | Ref
     return Page(page.records, Cursor(page.cursor.source, last.from_offset), page.skips[:-1])
 
 
-def whole_pages_asked(
+def read_whole_pages(
     original: Paging,
     front: Frontend,
     range_id: RangeId,
@@ -240,7 +240,7 @@ def whole_pages_asked(
     return replace(page, cursor=Cursor(page.cursor.source, Offset((left[-1].offset or 0) + 1)))
 
 
-def expired_starts(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, RangeId, Offset]]:
+def expired_prefixes(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, RangeId, Offset]]:
     """Yield each ancestor whose first offsets have expired, and whose counter is not above them.
 
     An item holds the ancestor's index among the sources, its id, and its earliest listed start.
@@ -254,7 +254,7 @@ def expired_starts(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, Ra
             yield index, ancestor, start
 
 
-def expired_start_listed(
+def report_expired_starts(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Page | Refusal:
     """[RDG-20] List the expired first offsets of an ancestor, even if none of its records is read.
@@ -267,7 +267,7 @@ def expired_start_listed(
     asked = cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))
     origin = Origin.CURSOR if isinstance(cursor, Cursor) else Origin.START
     skips = {(each.source_range_id, each.from_offset): each for each in page.skips}
-    for index, ancestor, start in expired_starts(front, range_id):
+    for index, ancestor, start in expired_prefixes(front, range_id):
         at = asked.offset if index == asked.source else Offset(0)
         if asked.source <= index < page.cursor.source and at < start:
             skip = Skip(range_id, ancestor, at, Count(start - at), origin, Source.ANCESTOR)
@@ -278,13 +278,13 @@ def expired_start_listed(
 
 
 def has_expired_starts(front: Frontend) -> bool:
-    """Return whether `expired_start_listed` may change any page of this frontend."""
+    """Return whether any range has an ancestor that `expired_prefixes` yields."""
     return any(
-        any(expired_starts(front, range_id)) for range_id in vnodes.merged(front.view).ranges
+        any(expired_prefixes(front, range_id)) for range_id in vnodes.merged(front.view).ranges
     )
 
 
-def waiting_for_ancestors(
+def refuse_if_ancestor_unrecovered(
     original: Paging, front: Frontend, range_id: RangeId, *given: object
 ) -> Page | Refusal:
     """[RDG-41] Refuse to serve a range while the end of one of its ancestors is unknown."""
@@ -317,23 +317,23 @@ HEALS = ("apply_heal", "apply_heal_reply")
 DROP = ("drop_stale_active_segments",)
 READINGS = (
     Alternative(
-        freedoms.PLANS, ("seed_unrecovered_range", "read_consume"), guess_is_an_end, "guessed"
+        freedoms.PLANS, ("seed_unrecovered_range", "read_consume"), treat_guess_as_end, "guessed"
     ),
-    Alternative(freedoms.LATE, ("forget_sealed",), counter_set_under_a_head, "rolling"),
-    Alternative(freedoms.LATE, HEALS, counter_healed_under_a_head, "rolling"),
-    Alternative(freedoms.REFUSED, HEALS, heal_leaving_what_was_refused),
-    Alternative(freedoms.FENCES, ("request_rolls",), sweep_believed),
-    Alternative(freedoms.FENCES, ("active_roll",), sealed_head_named, "heads"),
-    Alternative(freedoms.SEATING, ("produce",), refusal_left_to_the_caller, "heads"),
-    Alternative(freedoms.STALE, DROP, retired_head_kept, "heads"),
-    Alternative(freedoms.STALE, DROP, unlisted_head_kept, "heads"),
-    Alternative(freedoms.STALE, DROP, cached_roll_kept, "rolling"),
-    Alternative(freedoms.STALE, DROP, no_head_without_replicas, "rolling"),
-    Alternative(freedoms.STALE, DROP, heads_follow_the_listing, "heads"),
-    Alternative(freedoms.READS, ("read_consume",), whole_pages_asked),
-    Alternative(freedoms.EXPIRED, ("read_consume",), expired_start_listed, has_expired_starts),
-    Alternative(freedoms.WAITING, ("read_consume",), cursor_left),
-    Alternative(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
+    Alternative(freedoms.LATE, ("forget_sealed",), set_counter_after_refusal, "rolling"),
+    Alternative(freedoms.LATE, HEALS, set_counter_after_heal, "rolling"),
+    Alternative(freedoms.REFUSED, HEALS, heal_caching_only_successes),
+    Alternative(freedoms.FENCES, ("request_rolls",), request_rolls_unchecked),
+    Alternative(freedoms.FENCES, ("active_roll",), roll_head_even_if_sealed, "heads"),
+    Alternative(freedoms.SEATING, ("produce",), produce_keeping_sealed_head, "heads"),
+    Alternative(freedoms.STALE, DROP, keep_retired_heads, "heads"),
+    Alternative(freedoms.STALE, DROP, keep_unlisted_heads, "heads"),
+    Alternative(freedoms.STALE, DROP, keep_rolls_of_cached_heads, "rolling"),
+    Alternative(freedoms.STALE, DROP, keep_roll_if_head_lacks_replicas, "rolling"),
+    Alternative(freedoms.STALE, DROP, copy_listed_replicas_to_heads, "heads"),
+    Alternative(freedoms.READS, ("read_consume",), read_whole_pages),
+    Alternative(freedoms.EXPIRED, ("read_consume",), report_expired_starts, has_expired_starts),
+    Alternative(freedoms.WAITING, ("read_consume",), keep_cursor_before_expired),
+    Alternative(freedoms.WAITING, ("read_consume",), refuse_if_ancestor_unrecovered, "unrecovered"),
 )
 """All allowed alternatives to the reference. If several apply, later ones wrap earlier ones."""
 
@@ -345,7 +345,7 @@ def alternative_sets(call: str, front: Frontend) -> Iterator[tuple[Function, ...
         yield from combinations(found, count + 1)
 
 
-def combine(chosen: tuple[Function, ...]) -> Function:
+def compose_rules(chosen: tuple[Function, ...]) -> Function:
     """Return one replacement rule that applies all `chosen`; later ones wrap earlier ones."""
     return lambda original, *given: reduce(
         lambda inner, outer: partial(outer, inner), chosen, original

@@ -39,13 +39,13 @@ def repair_in_words(name: str) -> str:
     return f"{said} Adopt it only with {needs}." if needs else said
 
 
-def _hole_from(entry: dict[str, Any]) -> Hole:
+def _parse_hole(entry: dict[str, Any]) -> Hole:
     lists = {key: tuple(entry[key]) for key in ("repairs", "breaks")}
     return Hole(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
 
 
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "holes.toml")
-CAUSES: tuple[Hole, ...] = tuple(map(_hole_from, _LISTED["cause"]))
+CAUSES: tuple[Hole, ...] = tuple(map(_parse_hole, _LISTED["cause"]))
 """All known holes of the protocol, the most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
 """For each finding that needs a broken assumption, the name of that assumption."""

@@ -48,5 +48,5 @@ AFTERWARDS: str = LISTED["afterwards"]
 
 
 def repairs_after(steps: int) -> list[str]:
-    """Return the repairs that Malachi has after the first `steps` of the plan, its own included."""
+    """Return the repairs that Malachi already has, and those of the plan's first `steps` steps."""
     return [*ADOPTED, *list(PLAN)[:steps]]

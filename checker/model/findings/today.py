@@ -68,7 +68,7 @@ class Status:
         return f"{said}: {self.note}" if self.note else said
 
 
-def _status_from(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
+def _parse_status(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
     repairs = tuple(entry.get("repairs", cause.repairs))
     return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
@@ -77,7 +77,7 @@ def _status_from(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "today.toml")
 VERSION: str = _LISTED["version"]
 STATUSES: Mapping[str, Status] = {
-    finding: _status_from(cause, finding, _LISTED["findings"][finding])
+    finding: _parse_status(cause, finding, _LISTED["findings"][finding])
     for cause in CAUSES
     for finding in cause.variants
 }

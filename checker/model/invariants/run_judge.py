@@ -199,7 +199,7 @@ class RunJudge:
         harmed = (
             ()
             if self._answers is None
-            else harm.broken_invariants(self._answers.of(earlier, state))
+            else harm.broken_invariants(self._answers.answers_in_step(earlier, state))
         )
         findings = next((each.findings for each in found if each.findings), ())
         for name in filter(harmed.__contains__, harm.INVARIANTS if harmed else ()):

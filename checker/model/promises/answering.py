@@ -67,7 +67,7 @@ class ClientAnswers:
         self.history = history
         self._consumers: dict[tuple[RangeId, Cursor], ConsumerProgress] = {}
 
-    def of(self, before: RunState, after: RunState) -> Iterator[Answer]:
+    def answers_in_step(self, before: RunState, after: RunState) -> Iterator[Answer]:
         """Yield the answers that clients get in one step, and track each consumer's progress."""
         yield from self._replica_counts(after)
         event = after.event
@@ -80,7 +80,7 @@ class ClientAnswers:
             and isinstance(event.reply, Page)
             and sources_of(event.before, event.args["range"])
         ):
-            yield self._take_page(before)
+            yield self._record_page(before)
 
     def _replica_counts(self, state: RunState) -> Iterator[Holding]:
         """Yield how many replicas hold each acknowledged batch that the last event affected.
@@ -130,7 +130,7 @@ class ClientAnswers:
         )
         return Receipt(frozenset(reported), frozenset(stored))
 
-    def _take_page(self, state: RunState) -> Consumed:
+    def _record_page(self, state: RunState) -> Consumed:
         """Add a page to its consumer's progress, and return it in the form for the invariants.
 
         The result also has the consumer's earlier records, if the page repeats them or has more

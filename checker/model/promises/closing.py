@@ -18,7 +18,7 @@ def on_sent(observer: Observation, fact: facts.Sent) -> None:
 
 
 def on_swept(observer: Observation, fact: facts.Swept) -> None:
-    """Require a seal for each segment of the topic that is old enough to be rolled by age."""
+    """Require a seal for each segment of the topic that a roll by age must close."""
     for segment_id, opened_at in observer.history.opened_at.items():
         if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
             require_seal(observer, segment_id)
@@ -28,7 +28,7 @@ def on_fence_sent(observer: Observation, fact: facts.FenceSent) -> None:
     """Record a sent fence, and tell the invariants whether its segment was due to close."""
     history = observer.history
     observer.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
-    observer.note(fencing=history.fencing | {(observer.name, fact.segment_id)})
+    observer.update(fencing=history.fencing | {(observer.name, fact.segment_id)})
 
 
 def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
@@ -39,7 +39,7 @@ def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
 def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
     """Record that a fence arrived, and require a seal; other frontends' requests may now fail."""
     history, own = observer.history, {(fact.who, fact.segment_id)}
-    observer.note(fencing=history.fencing - own, closing=history.closing | own)
+    observer.update(fencing=history.fencing - own, closing=history.closing | own)
     require_seal(observer, fact.segment_id)
     excuse_pending(observer)
 
@@ -53,7 +53,7 @@ def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
     if fact.is_given_up and own <= history.closing:
         on_disturbed(observer, facts.Disturbed())
     closing = history.closing - own if fact.is_recorded else history.closing
-    observer.note(fencing=history.fencing - own, closing=closing)
+    observer.update(fencing=history.fencing - own, closing=closing)
 
 
 def require_seal(observer: Observation, segment_id: SegmentId) -> None:
@@ -61,13 +61,13 @@ def require_seal(observer: Observation, segment_id: SegmentId) -> None:
     history = observer.history
     if segment_id not in history.closed_by or segment_id in history.forgotten:
         forgotten = history.forgotten - {segment_id}
-        observer.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
+        observer.update(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
 
 
 def on_clock_jumped(observer: Observation, fact: facts.ClockJumped) -> None:
     """Update how far behind, and how far ahead, any frontend's clock has been."""
     behind, ahead = observer.history.skews
-    observer.note(skews=(min(behind, fact.skew), max(ahead, fact.skew)))
+    observer.update(skews=(min(behind, fact.skew), max(ahead, fact.skew)))
 
 
 def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
@@ -98,4 +98,4 @@ def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
         observer.answers.append(retained)
         if fact.is_removing and retained.is_beyond(retained.age + skew):
             covered |= {each.value for each in stored[segment_id]}
-    observer.note(covered=covered)
+    observer.update(covered=covered)

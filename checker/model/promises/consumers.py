@@ -56,9 +56,9 @@ def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages
     cursor = got.pages[-1].cursor if got.pages else mark.cursor
     mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
     if fact.consumer:
-        observer.note(bookmarks=observer.history.bookmarks.set(key, mark))
+        observer.update(bookmarks=observer.history.bookmarks.set(key, mark))
     if new:
-        observer.promise({each.value for each in new})
+        observer.mark_promised({each.value for each in new})
     is_paused = got.is_elsewhere or (fact.is_once and new)
     ended: Ending = "error" if got.error else "paused" if is_paused else "caught up"
     has_no_end = got.error == MetadataUnavailable.name and any(
@@ -75,7 +75,7 @@ def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages
 
 
 def deleted_records(observer: Observation, fact: facts.Consuming) -> frozenset[Written]:
-    """Return the records of deleted topics in the ranges read, unless a new topic wrote there."""
+    """Return the records of deleted topics in the ranges read, except in ranges reused since."""
     history = observer.history
     if not history.deleted:
         return history.deleted
@@ -87,7 +87,7 @@ def deleted_records(observer: Observation, fact: facts.Consuming) -> frozenset[W
 def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
-    """Yield the records with a suffix on each network duplicate; `mark` has the earlier ones."""
+    """Yield the records, adding a suffix to the value of each that the network duplicated."""
     written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:

@@ -28,13 +28,14 @@ def _is_hit_by_fault(observer: Observation, name: str) -> bool:
     return observer.history.is_disturbed or (observer.has_failed and name == observer.name)
 
 
-def _is_overlapped(observer: Observation, name: str) -> bool:
+def _is_stale_or_being_fenced(observer: Observation, name: str) -> bool:
     """Return whether the frontend's view is stale, or someone else's fence awaits its seal."""
     closing = observer.history.closing
     return observer.exposures[name].is_behind or any(who != name for who, _ in closing)
 
 
 def _lacks_confirmed_end(observer: Observation, name: str, range_id: RangeId) -> bool:
+    """Return whether a frontend has not learned a range's end, or no majority confirmed it."""
     told = observer.exposures[name]
     return range_id not in told.ends or range_id in told.unconfirmed
 
@@ -64,7 +65,7 @@ OVERLAP = Excuse(
     "another act came between the request's steps, or has changed what the frontend has read",
     "the request succeeds",
     "that act has ended, and the frontend has refreshed",
-    _is_overlapped,
+    _is_stale_or_being_fenced,
 )
 NO_END = Excuse(
     "no end",
@@ -118,7 +119,7 @@ def on_faulted(observer: Observation, _: facts.Faulted) -> None:
 
 def on_disturbed(observer: Observation, _: facts.Disturbed) -> None:
     """Allow every request to fail until the cluster has settled."""
-    observer.note(is_disturbed=True)
+    observer.update(is_disturbed=True)
     excuse_pending(observer)
 
 
@@ -138,11 +139,11 @@ def on_changed(observer: Observation, fact: facts.Changed) -> None:
 
 
 def on_settled(observer: Observation, fact: facts.Settled) -> None:
-    """End the excuse of earlier faults, forget pending fences, and make required seals due now."""
+    """Stop excusing failures by earlier faults, forget pending fences, and make seals due now."""
     closed_by = observer.history.closed_by
     now = {each: fact.now for each, time in closed_by.items() if time is None}
-    observer.note(closed_by=closed_by.update(now), is_disturbed=False)
-    observer.note(fencing=frozenset(), closing=frozenset())
+    observer.update(closed_by=closed_by.update(now), is_disturbed=False)
+    observer.update(fencing=frozenset(), closing=frozenset())
 
 
 def on_service_due(observer: Observation, fact: facts.ServiceDue) -> None:

@@ -25,7 +25,7 @@ def on_read_began(observer: Observation, fact: facts.ReadBegan) -> None:
 
 
 def on_read_ended(observer: Observation, fact: facts.ReadEnded) -> None:
-    """End a pending control plane read; if it was installed, record what the frontend learned."""
+    """Forget a finished control plane read; if it became the view, record what it showed."""
     told = observer.exposure
     reading, held = told.reads[fact.number], told.versions
     observer.expose(observer.name, reads=told.reads.delete(fact.number))
@@ -76,7 +76,7 @@ def on_recovery_discarded(observer: Observation, fact: facts.RecoveryDiscarded) 
 
 
 def due_without_end(observer: Observation) -> frozenset[Written]:
-    """[RFR-22] Return the records that are due in ranges whose end the frontend never learned.
+    """[RFR-22] Return the records that the frontend must deliver from ranges of unknown end.
 
     The primaries did not answer, so the frontend must refuse reads instead of leaving them out.
     """
@@ -106,6 +106,6 @@ def on_restarted(observer: Observation, fact: facts.Restarted) -> None:
     listed = history.promised - history.expired
     fresh = Exposure(told.brokers, told.racks, listed=listed, versions=history.confirmed)
     observer.expose(observer.name, **{name: getattr(fresh, name) for name in OF_EXPOSURE})
-    observer.note(forgotten=history.forgotten | fact.unfenced.intersection(history.closed_by))
+    observer.update(forgotten=history.forgotten | fact.unfenced.intersection(history.closed_by))
     if any(who == observer.name for who, _ in history.closing):
         on_disturbed(observer, facts.Disturbed())

@@ -22,7 +22,7 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
 """For each type of answer that an invariant takes, the invariants that check it."""
 
 
-def broken_and_met(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
+def check_answers(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
     """Check answers to clients, and return two sets of invariant names.
 
     The first has the invariants that some answer breaks, the second those whose precondition some

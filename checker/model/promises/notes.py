@@ -171,7 +171,7 @@ OF_HISTORY = tuple(each.name for each in fields(History))[1:]
 OF_EXPOSURE = tuple(each.name for each in fields(Exposure))
 
 
-def flattened(history: History) -> list[Hashable]:
+def flatten_history(history: History) -> list[Hashable]:
     """Flatten a history to a list: its own fields, then those of each frontend's `Exposure`."""
     found = [getattr(history, name) for name in OF_HISTORY]
     for _, told in sorted(history.exposures.items()):
@@ -179,8 +179,8 @@ def flattened(history: History) -> list[Hashable]:
     return found
 
 
-def unflattened(values: Sequence[Any], frontends: Iterable[str]) -> History:
-    """Rebuild a history from the values that `flattened` returned."""
+def unflatten_history(values: Sequence[Any], frontends: Iterable[str]) -> History:
+    """Rebuild a history from the values that `flatten_history` returned."""
     own, each = len(OF_HISTORY), len(OF_EXPOSURE)
     exposures = {
         name: Exposure(*values[own + at * each : own + (at + 1) * each])

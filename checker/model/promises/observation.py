@@ -38,17 +38,17 @@ class Observation:
         """The record of what this step's frontend has been told."""
         return self.exposures[self.name]
 
-    def note(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+    def update(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of the observer's history."""
         vars(self.history).update(changes)
 
     def expose(self, name: str, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Set the given fields of a frontend's `Exposure`, the record of what it has been told."""
+        """Update the given fields in the record of what the frontend `name` has been told."""
         vars(self.exposures[name]).update(changes)
 
-    def promise(self, values: set[bytes]) -> frozenset[Written]:
+    def mark_promised(self, values: set[bytes]) -> frozenset[Written]:
         """Mark the records with these values as known to a client, and return those records."""
         found = frozenset(each for each in self.history.written if each.value in values)
         if not found <= self.history.promised:
-            self.note(promised=self.history.promised | found)
+            self.update(promised=self.history.promised | found)
         return found

@@ -51,7 +51,7 @@ def observe(
     """
     own, exposures = editable_copies(history)
     observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
-    observer.take(happened)
+    observer.process_facts(happened)
     told = history.exposures
     for name, each in exposures.items():
         if VALUES_OF_EXPOSURE(each) != VALUES_OF_EXPOSURE(told[name]):
@@ -60,7 +60,7 @@ def observe(
 
 
 def editable_copies(history: History) -> tuple[Any, dict[str, Any]]:
-    """Return copies of a history and of its exposures that an `Observer` can change in place."""
+    """Return mutable copies of a history, and of its record of what each frontend was told."""
     by_name = sorted(history.exposures.items())
     exposures = {name: _namespace(OF_EXPOSURE, VALUES_OF_EXPOSURE(each)) for name, each in by_name}
     return _namespace(OF_HISTORY, VALUES_OF_HISTORY(history)), exposures
@@ -76,7 +76,7 @@ def _namespace(names: Iterable[str], values: Iterable[object]) -> SimpleNamespac
 class Observer(Observation):
     """Passes the facts of one step to their handlers: the `on_` functions of each subject."""
 
-    def take(self, happened: Iterable[Fact]) -> None:
+    def process_facts(self, happened: Iterable[Fact]) -> None:
         """Pass each fact of one step to its handler."""
         for fact in happened:
             HANDLERS[type(fact)](self, fact)
@@ -95,11 +95,11 @@ def on_hole_opened(observer: Observation, fact: facts.HoleOpened) -> None:
     ):
         return
     if fact.name not in observer.history.holes:
-        observer.note(holes=observer.history.holes | {fact.name})
+        observer.update(holes=observer.history.holes | {fact.name})
 
 
 def on_checked(_observer: Observation, _: facts.Checked) -> None:
-    """Do nothing: the invariants of the repairs need no history, and have no excuse."""
+    """Ignore the result of a repair's invariant: it does not depend on the observer's history."""
 
 
 def on_phrase(observer: Observation, fact: str) -> None:

@@ -4,7 +4,7 @@ from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.promises.freshness import defer_records, due_without_end
 from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
-from malachi_model.checker.model.promises.requests import has_no_place, on_set
+from malachi_model.checker.model.promises.requests import is_placement_impossible, on_set
 from malachi_model.spec.answers import Holding, Receipt, Response, Written
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
@@ -23,8 +23,8 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
         pairs |= {(value, record.value) for key, value in earlier if key == record.key}
         earlier.append((record.key, record.value))
     if pairs:
-        observer.note(order=history.order | pairs)
-    if not (may_fail(observer) or has_no_place(observer, fact.topic)):
+        observer.update(order=history.order | pairs)
+    if not (may_fail(observer) or is_placement_impossible(observer, fact.topic)):
         values = {each.value for each in fact.records}
         observer.expose(observer.name, unexcused=observer.exposure.unexcused | values)
 
@@ -48,27 +48,27 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
         for each in fact.records
     }
     if fact.is_wiping:
-        observer.note(deleted=history.deleted | stored)
+        observer.update(deleted=history.deleted | stored)
         return
-    observer.note(written=history.written | stored)
+    observer.update(written=history.written | stored)
     if not (fact.is_closing and segment_id in history.written_at):
-        observer.note(written_at=history.written_at.set(segment_id, fact.now))
+        observer.update(written_at=history.written_at.set(segment_id, fact.now))
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
-    """Record acknowledged records as due, and give the invariants the response and the offsets."""
+    """Record that acknowledged records must be delivered; queue the reply for the invariants."""
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
     observer.expose(observer.name, unexcused=told.unexcused - values)
     if any(each.value in values for each in history.deleted):
         return
-    stored = observer.promise(values)
+    stored = observer.mark_promised(values)
     followed = {first for first, second in history.order if second in values}
     topics = {each.range_id.topic for each in stored}
     added = {(topic, each.key, each.value) for topic in topics for each in fact.records}
     newest = frozenset(each for each in history.newest | added if each[2] not in followed)
-    observer.note(acknowledged=history.acknowledged | values, newest=newest)
+    observer.update(acknowledged=history.acknowledged | values, newest=newest)
     heard = {each.range_id for each in stored} - told.ends
     if waiting := {each for each in due_without_end(observer) if each.range_id in heard}:
         deferred = [
@@ -92,7 +92,7 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
-    """Give the invariants the copy count of the acknowledged record that is most at risk.
+    """Queue for the invariants the copy count of the acknowledged record that is most at risk.
 
     A copy that an operator's move has named counts as if it were still there.
     """
@@ -114,19 +114,19 @@ def _majority_margin(holding: Holding) -> tuple[int, int]:
 
 def on_removal_asked(observer: Observation, fact: facts.RemovalAsked) -> None:
     """Record that these records may be removed, because an operator has asked for it."""
-    observer.note(covered=observer.history.covered | {each.value for each in fact.records})
+    observer.update(covered=observer.history.covered | {each.value for each in fact.records})
 
 
 def on_deletion_asked(observer: Observation, fact: facts.DeletionAsked) -> None:
     """Record that this topic may be deleted; a later topic of the same name may not."""
-    observer.note(doomed=observer.history.doomed | {fact.topic})
+    observer.update(doomed=observer.history.doomed | {fact.topic})
 
 
 def on_move_asked(observer: Observation, fact: facts.MoveAsked) -> None:
     """Allow a segment to lose one copy for each replica that an operator's move drops."""
     if fact.dropped:
         dropped, segment_id = observer.history.dropped, fact.segment_id
-        observer.note(dropped=dropped.set(segment_id, dropped.get(segment_id, 0) + fact.dropped))
+        observer.update(dropped=dropped.set(segment_id, dropped.get(segment_id, 0) + fact.dropped))
 
 
 def on_expired(observer: Observation, fact: facts.Expired) -> None:
@@ -141,7 +141,7 @@ def on_expired(observer: Observation, fact: facts.Expired) -> None:
         for each in history.written
         if each.range_id == range_id and (each.value.removesuffix(DUPLICATE), each.offset) in places
     }
-    observer.note(expired=history.expired | gone)
+    observer.update(expired=history.expired | gone)
     excuse_pending(observer, everybody=True)
 
 
@@ -152,7 +152,7 @@ def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
         return
     gone = frozenset(each for each in history.written if each.range_id.topic == fact.topic)
     values = {each.value for each in gone}
-    observer.note(
+    observer.update(
         written=history.written - gone,
         promised=history.promised - gone,
         expired=history.expired - gone,
@@ -174,4 +174,4 @@ def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
     forgotten = [key for key in observer.history.settings if key[0] == fact.topic]
     on_set(observer, facts.Set(tuple((key, None) for key in sorted(forgotten)), is_confirmed=False))
     latest = {key: len(observer.history.settings[key]) - 1 for key in forgotten}
-    observer.note(confirmed=observer.history.confirmed.update(latest))
+    observer.update(confirmed=observer.history.confirmed.update(latest))

@@ -25,7 +25,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 
 
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
-    """If a segment has refused this frontend, tell the invariants whether the batch goes there."""
+    """If sealed segments have refused this frontend, report whether its batch goes to one."""
     if refusing := observer.exposure.refusing:
         observer.answers.append(Retry(fact.segment_id in refusing))
 
@@ -38,7 +38,7 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     """
     values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
     is_excused = fact.is_overlapped or may_fail(observer) or not values <= unexcused
-    is_excused |= fact.topic is not None and has_no_place(observer, fact.topic)
+    is_excused |= fact.topic is not None and is_placement_impossible(observer, fact.topic)
     observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
     observer.expose(observer.name, unexcused=unexcused - values)
 
@@ -53,9 +53,9 @@ def on_set(observer: Observation, fact: facts.Set) -> None:
     """Record a new version of each keyspace, policy or position that a request may have set."""
     for key, value in fact.values:
         earlier = observer.history.settings.get(key, (None,))
-        observer.note(settings=observer.history.settings.set(key, (*earlier, value)))
+        observer.update(settings=observer.history.settings.set(key, (*earlier, value)))
         if fact.is_confirmed:
-            observer.note(confirmed=observer.history.confirmed.set(key, len(earlier)))
+            observer.update(confirmed=observer.history.confirmed.set(key, len(earlier)))
             versions = observer.exposure.versions.set(key, len(earlier))
             observer.expose(observer.name, versions=versions)
 
@@ -131,8 +131,8 @@ def topic_placement(observer: Observation, topic: TopicName) -> Wish:
     return placement_rules(observer, spread_by)
 
 
-def has_no_place(observer: Observation, topic: TopicName) -> bool:
-    """Return whether a hard policy forbids this step's frontend to open a segment of a topic."""
+def is_placement_impossible(observer: Observation, topic: TopicName) -> bool:
+    """Return whether a hard placement policy finds too few racks or zones for a topic's segment."""
     wish = topic_placement(observer, topic)
     return wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
 
@@ -149,7 +149,7 @@ def on_opened(observer: Observation, fact: facts.Opened) -> None:
     They are not checked while the frontend may not have heard of a new policy.
     """
     topic = fact.segment_id.range_id.topic
-    observer.note(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
+    observer.update(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
     if fact.replica_set is not None and len(known_policies(observer, topic)) == 1:
         spread = Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))
         observer.answers.append(spread)

@@ -62,7 +62,7 @@ class Protocol:
 
     @cached_property
     def tolerance(self) -> Tolerance:
-        """The holes that the repairs leave open, with what each may break."""
+        """The holes that the repairs leave open, with the invariants that each may break."""
         return tolerance_for([each.name for each in open_holes(self.repairs)], self.rules)
 
     @property
@@ -75,23 +75,23 @@ class Protocol:
         return (Player if seed % TRACED else TracedPlayer)(script, self.rules)
 
     def play(self, seed: int) -> Player:
-        """Play the run of a seed. Raises ModelError if a rule raises."""
+        """Play a seed's run, and return its finished player. Raises ModelError if a rule raises."""
         dice = Dice(seed)
         player = self.new_player(seed, draw_cluster(dice))
         call_model_function(f"the random run of seed {seed}", Drawer(dice, player).play)
         return player
 
-    def unexplained(self, player: Player) -> frozenset[str]:
+    def new_violations(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, apart from those that its holes explain."""
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
 
-    def shrunk(self, seed: int) -> Script:
-        """Return a short script that fails as the run of a seed does."""
+    def shrink_run(self, seed: int) -> Script:
+        """Replay a seed's failing run, and return a shortest script that fails the same way."""
         failed = self.play(seed)
-        broken = self.unexplained(failed)
+        broken = self.new_violations(failed)
         new_player = partial(self.new_player, seed)
-        shrinker = Shrinker(failed, new_player, lambda it: bool(self.unexplained(it) & broken))
+        shrinker = Shrinker(failed, new_player, lambda it: bool(self.new_violations(it) & broken))
         call_model_function(f"shrinking the run of seed {seed}", shrinker.shrink)
         return script_of(shrinker.smallest)
 
@@ -109,7 +109,7 @@ class Sample:
         return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
 
     def play(self, _show: Callable[[str], None] | None = None) -> Tally:
-        """Play the seeds in order, up to the first failure, an interrupt or the deadline."""
+        """Play the seeds in order until a failure, an interrupt or the deadline; count results."""
         protocol, tally = Protocol(self.repairs), Tally()
         with collector_paused():
             for seed in self.seeds:
@@ -120,7 +120,7 @@ class Sample:
                 tally.acts += sum(bool(each.step.line) for each in player.played)
                 tally.steps += len(player.played)
                 tally.reached |= player.reached
-                if protocol.unexplained(player):
+                if protocol.new_violations(player):
                     tally.failing = seed
                     break
                 hole_of = partial(protocol.tolerance.hole_of, opened=player.history.holes)

@@ -12,7 +12,7 @@ from malachi_model.checker.model.cluster.cluster import ACTS, Act
 from malachi_model.checker.model.cluster.ordered import RunStep
 from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, parse_task
 from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
-from malachi_model.checker.model.cluster.situation import about
+from malachi_model.checker.model.cluster.situation import topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC
 from malachi_model.checker.model.sampling.player import Player
 
@@ -37,7 +37,7 @@ class Dice(Random):
         """Return one of the choices."""
         return choices[int(self.random() * len(choices))]
 
-    def happens(self, chance: float) -> bool:
+    def flip(self, chance: float) -> bool:
         """Return True with the given probability."""
         return self.random() < chance
 
@@ -59,7 +59,7 @@ def draw_cluster(dice: Dice) -> Script:
     """Draw the settings of a cluster."""
     replicas = dice.pick((1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 4, 5))
     brokers = replicas + dice.pick((0, 1, 1, 2))
-    racks = [*"abcde"[:replicas], "a", "b"][:brokers] if dice.happens(0.15) else ()
+    racks = [*"abcde"[:replicas], "a", "b"][:brokers] if dice.flip(0.15) else ()
     return Script(
         brokers=brokers,
         replicas=replicas,
@@ -67,7 +67,7 @@ def draw_cluster(dice: Dice) -> Script:
         vnodes=dice.pick((1, 2)),
         roll_at=dice.pick((0, 0, 1, 2, 3)),
         racks=" ".join(racks),
-        is_hard=not racks or dice.happens(0.7),
+        is_hard=not racks or dice.flip(0.7),
         leaders=dice.pick(("first", "first", "alternating")),
         messages="apart",
         unreliable=UNRELIABLE,
@@ -76,7 +76,7 @@ def draw_cluster(dice: Dice) -> Script:
 
 def draw_mix(dice: Dice, script: Script) -> Mix:
     """Draw the kinds of acts and faults of a run, and their rates."""
-    kinds = [kind for kind, weight in USUAL.items() if dice.happens(0.85) for _ in range(weight)]
+    kinds = [kind for kind, weight in USUAL.items() if dice.flip(0.85) for _ in range(weight)]
     choices = [
         *kinds_of_acts(),
         "topic",
@@ -93,11 +93,9 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
     for kind in dict.fromkeys(kinds):
         weighted = [each for each in acts_of(kind) for _ in range(1 + 2 * each.is_searched)]
         acts += [dice.pick(weighted) for _ in range(2 * kinds.count(kind))]
-    troubled = frozenset(
-        it for it in dict.fromkeys(kinds) if dice.happens(0.7 if it in own else 0.5)
-    )
+    troubled = frozenset(it for it in dict.fromkeys(kinds) if dice.flip(0.7 if it in own else 0.5))
     share = dice.pick((0.15, 0.3, 0.5))
-    faults = frozenset(each for each in UNRELIABLE if dice.happens(share))
+    faults = frozenset(each for each in UNRELIABLE if dice.flip(share))
     rates = dice.pick((0.15, 0.3, 0.5)), dice.pick((0.05, 0.2, 0.4)), dice.pick((0, 0.1, 0.4))
     return Mix(acts, troubled, faults, *rates)
 
@@ -118,73 +116,73 @@ class Drawer:
     def play(self) -> None:
         """Play the run to the end of its audit, or to its first violation."""
         dice, player = self._dice, self._player
-        if dice.happens(0.25):
-            self._begin("f1 creates u at once")
+        if dice.flip(0.25):
+            self._begin_act("f1 creates u at once")
         for self._time in range(dice.pick((10, 16, 24, MOST_ACTS))):
-            self._begin(self._draw_line())
-            self._deliver()
+            self._begin_act(self._draw_line())
+            self._deliver_due_messages()
         while self._due and not player.broken:
             self._time = min(time for _, time, _ in self._due)
-            self._deliver()
-        if player.script.replicas > 1 and dice.happens(0.4):  # the audit has to do without it
-            self._begin(dice.pick([*ACTS["stop"].offers(player.situation())] or [""]))
+            self._deliver_due_messages()
+        if player.script.replicas > 1 and dice.flip(0.4):  # the audit has to do without it
+            self._begin_act(dice.pick([*ACTS["stop"].offers(player.situation())] or [""]))
         player.finish()
 
     def _draw_line(self) -> str:
-        """Return a line that one of the run's acts offers now; empty if none is found."""
+        """Draw a script line with which an act can begin now; an empty string if none is found."""
         dice, mix, now = self._dice, self._mix, self._player.situation()
         for _ in range(0 if self._player.broken else TRIES):
-            act = dice.pick(mix.acts if now.disks or dice.happens(0.5) else acts_of("produce"))
-            if self._due and dice.happens(0.25):  # an act races best with its like
+            act = dice.pick(mix.acts if now.disks or dice.flip(0.5) else acts_of("produce"))
+            if self._due and dice.flip(0.25):  # an act races best with its like
                 act = self._acts[dice.pick(self._due)[0] - 1]
             line = dice.pick([*act.offers(now)] or [""])
             if line.endswith((" at once", " in vain")):
-                if dice.happens(0.3):
+                if dice.flip(0.3):
                     return line
             elif line:
-                return line + " at once" * (act.kind not in mix.troubled and dice.happens(0.5))
+                return line + " at once" * (act.kind not in mix.troubled and dice.flip(0.5))
         return ""
 
-    def _begin(self, line: str) -> None:
+    def _begin_act(self, line: str) -> None:
         """Let a random frontend begin the act of a line, unless the run is over."""
         if line and not self._player.broken:
             line = line.replace("F", self._dice.pick(self._player.setup.frontends))
             self._acts.append(ACTS[parse_task(line, is_whole=False).name])
-            self._take(RunStep(len(self._acts), line))
+            self._run_step(RunStep(len(self._acts), line))
 
-    def _deliver(self) -> None:
-        """Deliver the messages that are due in a random order, and then look for harm."""
+    def _deliver_due_messages(self) -> None:
+        """Deliver the due messages in a random order, and then let clients read to expose harm."""
         while not self._player.broken and (
             due := [at for at, (_, time, _) in enumerate(self._due) if time <= self._time]
         ):
             at = self._dice.pick(due)
             act, _, is_late = self._due.pop(at)
-            self._take(RunStep(act, "", 1 + sum(each == act for each, _, _ in self._due[:at])))
+            self._run_step(RunStep(act, "", 1 + sum(each == act for each, _, _ in self._due[:at])))
             self._suspects += [self._player.name] * is_late
-        self._look()
+        self._probe_frontends()
 
-    def _look(self) -> None:
-        """Read through frontends, above all those that a fault or a late message has just met.
+    def _probe_frontends(self) -> None:
+        """Let clients read at random frontends, mostly those just hit by a fault or a delay.
 
         The next refresh may hide what a client would see now. These acts are not counted.
         """
         dice, player = self._dice, self._player
-        names = [each for each in sorted({*self._suspects}) if dice.happens(0.7)]
-        if dice.happens(self._mix.look_rate):
+        names = [each for each in sorted({*self._suspects}) if dice.flip(0.7)]
+        if dice.flip(self._mix.look_rate):
             names.append(dice.pick(player.setup.frontends))
         self._suspects = []
         for name in dict.fromkeys(names):
-            topic = about(dice.pick(player.situation().topics or [TOPIC]), "in")
-            self._begin(f"the consumer reads{topic} through {name} at once")
-            self._begin(f"{name} is asked at once")
+            topic = topic_suffix(dice.pick(player.situation().topics or [TOPIC]), "in")
+            self._begin_act(f"the consumer reads{topic} through {name} at once")
+            self._begin_act(f"{name} is asked at once")
 
-    def _take(self, step: RunStep) -> None:
+    def _run_step(self, step: RunStep) -> None:
         """Run a step, and decide when each message that it has sent arrives."""
         dice, mix, player = self._dice, self._mix, self._player
         share = 1 if self._acts[step.act - 1].kind in mix.troubled else 0.1
         fault_rate, delay_rate = share * mix.fault_rate, share * mix.delay_rate
-        player.play(step, lambda kind: kind in mix.faults and dice.happens(fault_rate))
+        player.play(step, lambda kind: kind in mix.faults and dice.flip(fault_rate))
         self._suspects += [player.name] * bool(player.played[-1].step.faults)
         for rate in [delay_rate] * len(player.following) + [0.7] * len(player.late):
-            delay = dice.pick(DELAYS) if dice.happens(rate) else 0
+            delay = dice.pick(DELAYS) if dice.flip(rate) else 0
             self._due.append((step.act, self._time + delay, delay > 0))

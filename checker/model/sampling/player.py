@@ -10,7 +10,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
 from malachi_model.checker.model.cluster.cluster import Cluster
-from malachi_model.checker.model.cluster.ordered import RunStep, nothing_arrives, step_of
+from malachi_model.checker.model.cluster.ordered import RunStep, nothing_arrives, parse_step
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import PAGES_OF_A_RUN, Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
@@ -54,17 +54,17 @@ class Player(Cluster):
         self._drawn: list[str] = []
 
     def situation(self) -> Situation:
-        """Return the present state, for the acts to offer their lines in."""
+        """Return the current state in the form from which acts list their possible lines."""
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, wipes = not self.messages, self.callers.wipes
         return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
 
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
-        """Run one step. `is_hit` decides, by their kind, on faults that the step does not name."""
-        task, self.messages = step.take(self.messages)
+        """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
+        task, self.messages = step.take_task(self.messages)
         self._is_hit, self._drawn = None if task.is_whole else is_hit, []
         self.reached.add(task.name)
-        self.messages += step.mark(self.run_and_judge(task))
+        self.messages += step.tag_messages(self.run_and_judge(task))
         if self.scripted or task.name == nothing_arrives.__name__:
             self.unmet.setdefault(step, tuple(dict.fromkeys(self._chances_met)))
         self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
@@ -72,10 +72,10 @@ class Player(Cluster):
             self.used = self.used.after(task, self.setup.frontends)
 
     def finish(self) -> None:
-        """Deliver the messages that are left, and run the audit."""
+        """Deliver the remaining messages and run the final audit, until an invariant breaks."""
         self._is_hit = None
         while self.messages and not self.broken:
-            self.play(step_of(self.messages[0].words))
+            self.play(parse_step(self.messages[0].words))
         self.is_audited = not self.broken
         for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
             self.run_and_judge(parse_task(line, is_whole=True))
@@ -86,12 +86,12 @@ class Player(Cluster):
         """Return whether a fault of this kind hits here, and note it for the run's script."""
         if self._is_hit is None or not self._is_hit(kind):
             return False
-        self._drawn.append(self.last_fault())
+        self._drawn.append(self.last_fault_phrase())
         self.reached.add(kind)
         return True
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run a task, with all its messages if it is atomic; return those that it leaves."""
+        """Run a task (and its messages, if atomic), set `broken`, and return the messages left."""
         self.is_whole, self.late, self.facts, self._chances_met = task.is_whole, [], [], []
         self.scripted, pending = task.fault.split(" and ") if task.fault else [], [task]
         while pending:
@@ -102,7 +102,7 @@ class Player(Cluster):
         observer = Observer(
             self._configuration, self.history, self._exposures, is_wrong=task.is_wrong
         )
-        observer.take(self.facts)
+        observer.process_facts(self.facts)
         broken = broken_invariants(observer.answers) | repair_verdicts(self.facts)[0]
         self.broken = broken.difference(self._without)
         return self.following + self.late

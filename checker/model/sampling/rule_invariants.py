@@ -5,7 +5,7 @@ from functools import cache
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.events import Traced
-from malachi_model.checker.model.cluster.ordered import step_of
+from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import POLICIES, Task
 from malachi_model.checker.model.findings.holes import open_holes
@@ -49,8 +49,8 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
 
 
 @cache
-def in_force(repairs: frozenset[str]) -> frozenset[str]:
-    """Return the names of the invariants of the documented rules that these repairs leave."""
+def laws_in_force(repairs: frozenset[str]) -> frozenset[str]:
+    """Return the names of the documented rules' invariants that these repairs do not replace."""
     return invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
 
 
@@ -68,7 +68,7 @@ class TracedPlayer(Player, Traced):
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
         self._judge.broken |= {
-            it for name, it in all_invariants().items() if name not in in_force(rules.repairs)
+            it for name, it in all_invariants().items() if name not in laws_in_force(rules.repairs)
         }
         self._before = Instant(self.control)
 
@@ -86,13 +86,13 @@ class TracedPlayer(Player, Traced):
 
 
 def first_violation(script: Script, rules: Rules) -> tuple[int, frozenset[str]]:
-    """Play a script with `steps`; return the invariants of rules that break, and when.
+    """Play a script's `steps`; return when invariants of the rules first break, and their names.
 
     The number counts the transitions before the one that breaks them. The audit is one.
     """
     player = TracedPlayer(script, rules)
     for line in script.steps:
         if not player.broken:
-            player.play(step_of(line))
+            player.play(parse_step(line))
     player.finish()
     return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()

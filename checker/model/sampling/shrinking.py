@@ -27,21 +27,24 @@ class Shrinker:
         self._trials = 0
 
     def shrink(self) -> Player:
-        """Return the player of a failing run from which no single thing can be taken."""
+        """Remove acts, faults and settings while the run still fails; return its last player."""
         before = None
-        while before != (size := _size_of(self.smallest)):
+        while before != (size := _run_size(self.smallest)):
             before = size
             for act in sorted({each.step.act for each in self.smallest.played}, reverse=True):
-                self._try([each for each in self.smallest.played if each.step.act != act])
-            while any(self._try(self.smallest.played, it) for it in _simpler(self.smallest.script)):
+                self._try_run([each for each in self.smallest.played if each.step.act != act])
+            while any(
+                self._try_run(self.smallest.played, it)
+                for it in _simpler_clusters(self.smallest.script)
+            ):
                 pass
             for act in sorted({each.step.act for each in self.smallest.played}):
-                while any(map(self._try, _with_plainer_act(self.smallest.played, act))):
+                while any(map(self._try_run, _act_variants(self.smallest.played, act))):
                     pass
         return self.smallest
 
-    def _try(self, steps: Steps, script: Script | None = None) -> bool:
-        """Play these steps, and keep the run if it is smaller and still fails.
+    def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
+        """Play these steps; keep the run if it is smaller and still fails, and return if it did.
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """
@@ -57,7 +60,7 @@ class Shrinker:
                     met = tuple(each for each in step.faults if each not in player.scripted)
                     player.played[-1] = Played(step._replace(faults=met), used)
         player.finish()
-        is_smaller = script or _size_of(player) < _size_of(self.smallest)
+        is_smaller = script or _run_size(player) < _run_size(self.smallest)
         is_kept = player.played and is_smaller and self._fails(player)  # a script needs a step
         self.smallest = player if is_kept else self.smallest
         return bool(is_kept)
@@ -66,20 +69,20 @@ class Shrinker:
 def _is_possible(step: RunStep, player: Player) -> bool:
     """Return whether a step's message is under way, or its act offers the step's line."""
     if not step.line:
-        return step.take(player.messages)[1] != player.messages
+        return step.take_task(player.messages)[1] != player.messages
     offered = ACTS[parse_task(step.line, is_whole=False).name].lines(player.situation())
     return not {step.line, step.line.removesuffix(" at once")}.isdisjoint(offered)
 
 
-def _size_of(player: Player) -> tuple[int, ...]:
+def _run_size(player: Player) -> tuple[int, ...]:
     """Return the numbers of a run's acts, faults, steps, and acts that are not atomic."""
     steps = [each.step for each in player.played]
     acts, faults = sum(bool(it.line) for it in steps), sum(len(it.faults) for it in steps)
     return acts, faults, len(steps), acts - sum(it.line.endswith(" at once") for it in steps)
 
 
-def _simpler(script: Script) -> Iterator[Script]:
-    """Yield the clusters in which one setting is the simplest, or one step nearer to it."""
+def _simpler_clusters(script: Script) -> Iterator[Script]:
+    """Yield variants of a script's cluster, each with one setting made simpler."""
     if script.racks:
         yield replace(script, racks="", is_hard=True)
     for name in ("frontends", "vnodes", "roll_at", "leaders"):
@@ -92,8 +95,8 @@ def _simpler(script: Script) -> Iterator[Script]:
         )
 
 
-def _with_plainer_act(steps: Steps, act: int) -> Iterator[Steps]:
-    """Yield the runs in which one act is atomic, at one of its places, or has one fault fewer."""
+def _act_variants(steps: Steps, act: int) -> Iterator[Steps]:
+    """Yield variants of a run in which the act number `act` is atomic, or has one fault fewer."""
     own = [at for at, each in enumerate(steps) if each.step.act == act]
     if not own:
         return

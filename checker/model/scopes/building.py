@@ -44,7 +44,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     range_of,
 )
 from malachi_model.checker.model.mechanisms.writing import initial_reader_state, writer_steps
-from malachi_model.checker.model.sampling.model import model_of_run, unmet_steps
+from malachi_model.checker.model.sampling.model import impossible_steps, model_of_run
 from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.reference import refreshing as machine
@@ -137,7 +137,7 @@ def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
     A script asks for a fault with a line of the form `..., but FAULT`.
     """
     if world.script is not None and world.script.steps:
-        for line, reason in unmet_steps(world.script, rules):
+        for line, reason in impossible_steps(world.script, rules):
             raise error_at(name, line, reason)
         return
     for task, possible in unreachable_faults(world.script or Script(), world.faults, rules).items():

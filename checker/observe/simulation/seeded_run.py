@@ -143,16 +143,16 @@ def run_final_check(actions: Actions) -> None:
         f"a new consumer reads {topic} in pages of 16 through {name}"
         for topic, name in product(setup.topics, setup.frontends)
     ]
-    cluster.run_lines(*service.before_reads(), *reads, *service.before_writes())
+    cluster.run_lines(*service.lines_before_reads(), *reads, *service.lines_before_writes())
     for name in setup.frontends:
         if name != first:
             cluster.run_lines(f"{name} refreshes")
         for topic in setup.topics:
             records = actions.records(key for each, key in keys.items() if each.topic == topic)
             cluster.run_lines(f"{name} produces {records} to {topic} and waits")
-    cluster.run_lines(*service.after_writes(), "things settle", "service is due")
+    cluster.run_lines(*service.lines_after_writes(), "things settle", "service is due")
     cluster.is_final = True
-    cluster.count_copies()
+    cluster.report_copy_counts()
     cluster.run_lines(*reads, "service is due")
     for topic, consumer in product(setup.topics, CONSUMERS):
         cluster.run_lines(f"{consumer} reads in pages of 16 in {topic} through {first}")

@@ -257,11 +257,11 @@ class Simulation(Traced):
         self._waited[work] = 0
         return True
 
-    def count_copies(self) -> None:
+    def report_copy_counts(self) -> None:
         """Tell the checker of client guarantees how many copies each record has, if that is due."""
         self._has_lost = False
         if self.is_check_due("copies"):
-            super().count_copies()
+            super().report_copy_counts()
 
     def report(self, fact: Fact) -> None:
         """Pass a fact, such as an acknowledgement, to the checker of client guarantees.
@@ -327,7 +327,7 @@ class Simulation(Traced):
         )
         observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
         triggered = self.history.holes
-        observer.take(facts)
+        observer.process_facts(facts)
         if self.history.holes is not triggered:  # a hole need not be detected twice
             self.setup = replace(self.setup, holes=HOLES - self.history.holes)
         answers, phrases = observer.answers, observer.phrases

@@ -35,15 +35,14 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     `promise`).
     """
     found = {
-        f"{hole.name.replace('-', '_')}_test.exs": _test_file(hole, tested)
+        f"{hole.name.replace('-', '_')}_test.exs": _test_file_text(hole, tested)
         for hole in HOLES
         if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
     }
     return found | {HELPER: files(__package__).joinpath(HELPER).read_text("utf-8")}
 
 
-def _test_file(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
-    """Return the ExUnit file with the tests of one hole."""
+def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
     module = hole.name.title().replace("-", "")
     origin = (
         f"Written by `malachi-model findings --exunit`. Each test fails on Malachi {VERSION}, and"

@@ -49,8 +49,8 @@ class HarmfulRun:
     trace: Trace
 
 
-def shortest_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
-    """Return a scripted scope's shortest run that harms a client, or None if there is none."""
+def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
+    """Search a scripted scope; return its shortest run that harms a client, or None."""
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"

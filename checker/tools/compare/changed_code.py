@@ -94,7 +94,7 @@ CONDITIONAL: Mapping[type, tuple[str, ...]] = {
 """For each type of expression node, the fields that may be skipped when it is evaluated."""
 
 
-def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
+def conditional_nodes(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
     """Yield the pieces of code under a syntax node that may or may not run, each with a key.
 
     These are statements, and subexpressions that are evaluated conditionally. The key consists of
@@ -107,9 +107,9 @@ def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
         for child in value if isinstance(value, list) else [value]:
             if isinstance(child, ast.stmt) or name in CONDITIONAL.get(type(node), ()):
                 yield context + name + ast.dump(child), child
-                yield from branches(child, context + name)
+                yield from conditional_nodes(child, context + name)
             elif isinstance(child, ast.AST):
-                yield from branches(child, context)
+                yield from conditional_nodes(child, context)
 
 
 def conditions(node: ast.AST) -> Iterator[ast.expr]:
@@ -239,12 +239,12 @@ class Sources:
     def _add_probes(
         self, side: int, path: str, name: str, own: Definition | None, other: Definition | None
     ) -> None:
-        """Add a probe for each branch and condition that `own` has and `other` lacks."""
+        """Watch each branch and condition that `own` has and `other` lacks, to see if it runs."""
         if own is not None and isinstance(own.node, ast.FunctionDef):
-            shared = dict(branches(other.node)) if other else {}
+            shared = dict(conditional_nodes(other.node)) if other else {}
             self.probes += (
                 CodeProbe(side, path, name, position_of(node))
-                for text, node in branches(own.node)
+                for text, node in conditional_nodes(own.node)
                 if text not in shared or node in own.node.body[:1]
             )
             known = {ast.dump(each) for each in conditions(other.node)} if other else set()
@@ -253,7 +253,7 @@ class Sources:
                     probe = partial(CodeProbe, side, path, name, position_of(node))
                     self.probes += probe("was false"), probe("was true")
 
-    def note(self, number: int, value: object = None) -> object:
+    def record_probe(self, number: int, value: object = None) -> object:
         """Record that the changed code with the id `number` ran, and return `value`.
 
         A condition has two ids: `number` is recorded if `value` is false, and `number + 1` if it is
@@ -262,7 +262,7 @@ class Sources:
         self.ran.add(number + bool(value))
         return value
 
-    def instrumented(self, side: int, path: str, source: str) -> ast.Module | str:
+    def instrument(self, side: int, path: str, source: str) -> ast.Module | str:
         """Return a module's syntax tree, rewritten so that its changed code reports when it runs.
 
         If the module has no such code, return its source unchanged.
@@ -279,7 +279,7 @@ class Sources:
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
-        """Yield a "not compared" note for each probe not in `ran`, and each untestable change."""
+        """Yield a "not compared" note for changed code that never ran, or that cannot be run."""
         missed: dict[tuple[str, str], dict[int, CodeProbe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:

@@ -94,7 +94,7 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
             break
         report = search(model, max_states=max_states, options=ONE_CORE)
         if report.trace is None and report.stopped_by is not None:
-            result.stop("finding", title, why_stopped(report))
+            result.record_stop("finding", title, why_stopped(report))
             return result
         traces.append(report.trace)
     before, after = ("open" if each else "closed" for each in (traces[0], traces[-1]))

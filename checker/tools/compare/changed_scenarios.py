@@ -13,7 +13,7 @@ from typing import Any
 
 from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.support.wording import in_brief
-from malachi_model.checker.tools.compare.culprits import FunctionCall, cause_of, record_calls
+from malachi_model.checker.tools.compare.culprits import FunctionCall, find_cause, record_calls
 from malachi_model.checker.tools.compare.results import (
     SIDES,
     Comparison,
@@ -143,7 +143,7 @@ class Suites:
                 scenarios[side] = scenario
                 probes |= ran
             except Exception as error:  # noqa: BLE001 - its judge runs its reference, which raised
-                said = f"in the {SIDES[side]} version {suite.version.failure(error)}"
+                said = f"in the {SIDES[side]} version {suite.version.error_text(error)}"
                 result.gaps.append(Gap("scenario", name, said))
         is_shared = len(own) == len(suites)
         if not is_shared or first_divergence(own[0], own[1]) or own[0].verdict != own[1].verdict:
@@ -178,7 +178,7 @@ class Suites:
         if found:
             is_judged, side = max(found)
             scenario = scenarios[side]
-            told = self._describe_difference(
+            told = self._replay_difference(
                 side, scenario, scenario.steps, "replaced" if is_judged else "free"
             )
             result.differences.append(told)
@@ -196,7 +196,7 @@ class Suites:
         stores.
         """
         found = first_divergence(own[0], own[1])
-        if found is None or ValueComparer().places(scenarios[0].steps, scenarios[1].steps):
+        if found is None or ValueComparer().diff(scenarios[0].steps, scenarios[1].steps):
             return Comparison(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
         calls = []
         for suite in self.suites:
@@ -204,11 +204,11 @@ class Suites:
                 again = suite.scenario(name)
                 suite.play(again, again.steps, suite.broker())
             calls.append(made)
-        cause = cause_of(self.pair, calls[0], calls[1], Origin("the control plane or a store"))
+        cause = find_cause(self.pair, calls[0], calls[1], Origin("the control plane or a store"))
         cases = case_texts(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
         return Comparison([difference_entry("replaced", cause, name, (own[0], own[1]), cases)])
 
-    def _describe_difference(
+    def _replay_difference(
         self,
         side: int,
         scenario: Any,  # noqa: ANN401
@@ -221,7 +221,8 @@ class Suites:
         last = calls_to_divergence(old, new)[-1]
         clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
-        cause = cause_of(self.pair, before, after, Origin(last.get("op", "state"), "", clauses[:1]))
+        otherwise = Origin(last.get("op", "state"), "", clauses[:1])
+        cause = find_cause(self.pair, before, after, otherwise)
         cases = case_texts(self.pair, suite.version, scenario, steps)
         return difference_entry(kind, cause, scenario.id, (old, new), cases)
 
@@ -235,7 +236,7 @@ class Suites:
             """Return whether these steps still show a difference with the same cause."""
             if not first_divergence(*self._play_both(side, scenario, steps)):
                 return False
-            return self._describe_difference(side, scenario, steps, found.kind).cause.is_like(
+            return self._replay_difference(side, scenario, steps, found.kind).cause.is_like(
                 found.cause
             )
 
@@ -248,7 +249,7 @@ class Suites:
             if getattr(steps[at], "op", "") != "open" and still_differs(fewer):
                 steps = fewer
         return replace(
-            self._describe_difference(side, scenario, steps, found.kind), scenarios=found.scenarios
+            self._replay_difference(side, scenario, steps, found.kind), scenarios=found.scenarios
         )
 
 
@@ -316,7 +317,7 @@ def without_tags(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and 
 
 def message_diffs(old: Message, new: Message) -> Iterator[ValueDiff]:
     """Yield a `ValueDiff` for each path at which two messages of the same type differ."""
-    for path, before, after in ValueComparer().places(old, new, old["type"]):
+    for path, before, after in ValueComparer().diff(old, new, old["type"]):
         yield ValueDiff(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
 
 

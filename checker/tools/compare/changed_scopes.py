@@ -14,7 +14,7 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
-from malachi_model.checker.tools.compare.culprits import cause_of, fallback_clauses, record_calls
+from malachi_model.checker.tools.compare.culprits import fallback_clauses, find_cause, record_calls
 from malachi_model.checker.tools.compare.product import Divergence, Product, SharedOutcome, StepEnd
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
@@ -41,25 +41,25 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
     laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
     laws |= {each.finding.law for each in pair if each.finding}
     scope = ScopeComparison(pair, name, (old, new))
-    answers = [each.answers() for each in pair if scope.has_clients]
+    answers = [each.answer_extractor() for each in pair if scope.has_clients]
     product = Product(old, new, values, pair.sources.ran, laws, answers)
     first = tuple(
         place
         for part in sorted(product.shared)
-        for place in values.places(old.initial[part], new.initial[part], part)
+        for place in values.diff(old.initial[part], new.initial[part], part)
     )
     if first:
         start = StepEnd("the initial state", {})
         parting = Divergence("replaced", None, start.label, (start, start), first)
-        cause = cause_of(pair, (), (), Origin(start.label))
+        cause = find_cause(pair, (), (), Origin(start.label))
         if old.bounds == new.bounds:  # another script or bound is no other behaviour
-            result.differences.append(scope.told([], parting, cause))
+            result.differences.append(scope.build_difference([], parting, cause))
         result.gaps.append(Gap("scope", name, "the versions begin in different states"))
         return result
     report = search(product.model, max_states=max_states, options=ONE_CORE)
     result.scopes.append(results.ComparedScope(name, report.states, report.stopped_by is None))
     if report.stopped_by is not None:
-        result.stop("scope", name, why_stopped(report))
+        result.record_stop("scope", name, why_stopped(report))
     for each in scope.differences(product) if report.stopped_by != "interrupt" else ():
         if isinstance(each, Gap):
             result.gaps.append(each)
@@ -124,7 +124,7 @@ class ScopeComparison:
         known: list[tuple[results.Kind, Origin]] = []
         groups: dict[Hashable, int] = {}
         for signature, parting in product.partings.items():
-            cause = self.cause(parting)
+            cause = self.locate_cause(parting)
             is_answer = (self.pair.overlays or self.pair.is_repair) or (
                 cause.fields and "checker/" not in cause.place
             )
@@ -136,9 +136,9 @@ class ScopeComparison:
             if groups[signature] == len(known):
                 known.append((parting.kind, cause))
         for _, run, parting in product.shortest_runs(groups):
-            yield self.told(run, parting, self.cause(parting))
+            yield self.build_difference(run, parting, self.locate_cause(parting))
 
-    def cause(self, parting: Divergence) -> Origin:
+    def locate_cause(self, parting: Divergence) -> Origin:
         """Find the function that causes a divergence, by repeating the step in both versions."""
         calls = []
         for version, again in zip(self.pair, parting.again, strict=True):
@@ -148,9 +148,9 @@ class ScopeComparison:
                 again()
             calls.append(made)
         otherwise = Origin(f"the rule {parting.rule}", "", fallback_clauses(*calls))
-        return cause_of(self.pair, calls[0], calls[1], otherwise)
+        return find_cause(self.pair, calls[0], calls[1], otherwise)
 
-    def told(
+    def build_difference(
         self, run: list[SharedOutcome], parting: Divergence, cause: Origin
     ) -> results.VersionDifference:
         """Build the report entry for a divergence, with its run and a case file per version."""
@@ -223,7 +223,7 @@ def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results
     except ModelError as error:  # a law may raise on values that the change made possible
         return results.VersionEnding(None, (str(error),))
     laws = tuple(each.law for each in broken)
-    world = version.world(case.world.scope)
+    world = version.case_setup(case.world.scope)
     if world is None or not case.steps:
         return results.VersionEnding(None, laws)
     if version.finding is not None:  # such a case is judged by the finding's law alone

@@ -59,7 +59,7 @@ class Reachable:
         return len(own), trace_of_moves(self.model, way, LawReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
-        """Yield the count of the `new` or `lost` (`word`) states, and the run to the first."""
+        """Yield how many states are `new` or `lost` (as `word` says), and the run to the first."""
         if not count:
             yield f"No state is {word}."
             return
@@ -80,7 +80,7 @@ def _difference_lines(old: Reachable, new: Reachable) -> Iterator[str]:
         return
     yield f"{counted(lost, 'lost state')}, the first after the same steps:"
     for name, value in to_new.moves[-1].parts.items():
-        for path, was, now in ValueComparer().places(to_old.moves[-1].parts.get(name), value, name):
+        for path, was, now in ValueComparer().diff(to_old.moves[-1].parts.get(name), value, name):
             yield f"      {path} was {shown(was)}, and is {shown(now)} now"
 
 

@@ -195,7 +195,7 @@ def run_tasks(pair: Pair, tasks: Sequence[CompareTask], seconds: float) -> Compa
         if index in found:
             result.add(found[index])
         else:
-            result.stop(task.subject, task.name, "interrupted")
+            result.record_stop(task.subject, task.name, "interrupted")
     return result
 
 
@@ -203,19 +203,18 @@ def run_task(pair: Pair, seconds: float, task: CompareTask) -> Comparison:
     """Run one task with a time limit; if it raises or times out, note it as not compared."""
 
     def raise_overdue(*_: object) -> None:
-        """Handle the timer's signal by raising `Overdue`."""
         raise Overdue
 
     result = Comparison()
     if REQUEST.is_made:
-        result.stop(task.subject, task.name, "interrupted")
+        result.record_stop(task.subject, task.name, "interrupted")
         return result
     before = signal.signal(signal.SIGALRM, raise_overdue)
     try:
         signal.setitimer(signal.ITIMER_REAL, min(seconds, 1e8))
         return task.work()
     except Overdue:
-        result.stop(task.subject, task.name, "stopped by --max-seconds")
+        result.record_stop(task.subject, task.name, "stopped by --max-seconds")
     except (InternalError, MemoryError):
         raise
     except (Exception, SystemExit) as error:
@@ -236,7 +235,7 @@ def describe_error(pair: Pair, error: BaseException) -> str:
         for side, version in zip(SIDES, pair, strict=True):
             if frame.f_globals.get("__name__", "").startswith(version.package):
                 where = f"in the {side} version " if pair.sources.paths else ""
-                return where + version.failure(error)
+                return where + version.error_text(error)
     return results.error_line(error)
 
 
@@ -267,7 +266,7 @@ def clause_sentences(version: SpecVersion) -> dict[str, str]:
     try:
         return {each.id: each.sentence for each in version.module("spec.clauses").clauses()}
     except (OSError, ValueError, LookupError) as error:
-        said = f"the chapters of {version.name} cannot be read: {version.failure(error)}"
+        said = f"the chapters of {version.name} cannot be read: {version.error_text(error)}"
         raise CommandError(said) from None
 
 

@@ -103,7 +103,7 @@ class ComparisonReport:
     def _blocks(self) -> Iterator[Block]:
         """Yield the report as blocks, such as headings and lists, for any format."""
         result = self.result
-        for line in self._summary():
+        for line in self._summary_lines():
             yield "line", [line]
         numbered = enumerate(result.differences, 1)
         for clauses, group in groupby(numbered, lambda each: each[1].cause.clauses):
@@ -129,7 +129,7 @@ class ComparisonReport:
                 yield "line", [title]
                 yield "list", self._abridged(rows)
 
-    def _summary(self) -> Iterator[str]:
+    def _summary_lines(self) -> Iterator[str]:
         """Yield the first lines of the report: the verdict, and what was compared."""
         result, between = self.result, f"from {self.old} to {self.new}"
         if self.is_identical:
@@ -146,7 +146,7 @@ class ComparisonReport:
             is_partial = result.gaps and result.direction != "neither"
             yield DIRECTIONS[result.direction] + " That is, as far as compared." * bool(is_partial)
         for broker, suite in (results.SIDES, results.SIDES[::-1]):
-            if failing := result.failing(broker):
+            if failing := result.failed_by(broker):
                 said = f"{counted(len(failing), 'scenario')} of the {suite} suite"
                 yield f"A frontend that behaves like the {broker} version fails {said}."
         if result.differences and result.scenarios and not result.verdicts:

@@ -74,8 +74,7 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
     calls: list[FunctionCall] = []
     stack: list[FunctionCall] = []
 
-    def note_event(frame: FrameType, event: str, answer: object) -> None:
-        """Record the start or the return of one function call."""
+    def record_call_or_return(frame: FrameType, event: str, answer: object) -> None:
         code = frame.f_code
         path = version.path_of(code.co_filename) or ""
         if not path.startswith(RECORDED) or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
@@ -88,14 +87,14 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
             calls.append(stack.pop())
 
     before = sys.getprofile()
-    sys.setprofile(note_event)
+    sys.setprofile(record_call_or_return)
     try:
         yield calls
     finally:
         sys.setprofile(before)
 
 
-def cause_of(
+def find_cause(
     pair: Pair, old: Sequence[FunctionCall], new: Sequence[FunctionCall], otherwise: Origin
 ) -> Origin:
     """Return the function to blame, given each version's calls; `otherwise` if none is found."""
@@ -109,9 +108,7 @@ def cause_of(
     for call in (each for each in new if each.path != STEPS):
         # Twins may differ among themselves: their effects are functions, which are not compared.
         twins = (each for each in old if is_same_call(values, each, call))
-        if places := min(
-            (values.places(x.answer, call.answer) for x in twins), key=len, default=()
-        ):
+        if places := min((values.diff(x.answer, call.answer) for x in twins), key=len, default=()):
             # An edited function may answer as before, and have told the control plane otherwise.
             is_caller = call.function not in edited and not pair.sources.declarations
             return suspect if suspect and is_caller else call.as_cause(field_paths(places))
@@ -139,7 +136,7 @@ def is_same_call(values: ValueComparer, old: FunctionCall, new: FunctionCall) ->
     Arguments that only one version has are ignored.
     """
     return old.function == new.function and not any(
-        values.places(old.arguments[name], new.arguments[name])
+        values.diff(old.arguments[name], new.arguments[name])
         for name in old.arguments.keys() & new.arguments.keys()
     )
 

@@ -140,7 +140,7 @@ class Product:
                 self._by_identity[id(old), id(new)] = number
         return number
 
-    def states(self, names: Sequence[str], numbers: Row) -> list[Parts]:
+    def decode_states(self, names: Sequence[str], numbers: Row) -> list[Parts]:
         """Decode ids of (old, new) value pairs into the named state variables of each version."""
         pairs = [(name, self.pairs[number]) for name, number in zip(names, numbers, strict=True)]
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
@@ -156,7 +156,7 @@ class Product:
         at = {name: index for index, name in enumerate(self.initial)}
         reads = [[at[name] for name in each.reads] for each in self.joints]
         writes = [[at[name] for name in each.writes] for each in self.joints]
-        successors = Successors(reads, writes, lambda step, read: self.joints[step].answer(read))
+        successors = Successors(reads, writes, lambda step, read: self.joints[step].evaluate(read))
         first, wanted = tuple(self.initial.values()), {*groups.values()}
         parents: dict[Row, tuple[Row, SharedOutcome] | None] = {first: None}
         queue = deque([(first, *successors.nothing)])
@@ -211,10 +211,10 @@ class Joint:
 
     def _rule(self, *numbers: int) -> list[Outcome]:
         """Return the outcomes that both versions agree on, as the rule of a `Step`."""
-        answer = self.answer(numbers)
+        answer = self.evaluate(numbers)
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
-    def answer(self, numbers: Row) -> JointResult | None:
+    def evaluate(self, numbers: Row) -> JointResult | None:
         """Run this step in both versions on the value pairs `numbers`; record its divergences.
 
         Returns the outcomes that agree and those that differ, or None if there are none.
@@ -222,7 +222,7 @@ class Joint:
         if numbers not in self._answers:
             product, answer = self.product, JointResult([], {})
             product.ran.clear()
-            for each in [*self.compare(product.states(self.reads, numbers))]:
+            for each in [*self.compare(product.decode_states(self.reads, numbers))]:
                 if isinstance(each, SharedOutcome):
                     answer.agreed.append(each)
                 else:
@@ -240,7 +240,7 @@ class Joint:
 def compare_verdicts(
     parting: Divergence, asks: Sequence[Callable[[], bool]]
 ) -> Iterator[Divergence]:
-    """Call `asks`, one invariant check per version; yield `parting` if their results differ."""
+    """Run one invariant check per version (`asks`); yield the divergence if they disagree."""
     said = tuple("holds" if ask() else "is broken" for ask in asks)
     if said[0] != said[1]:
         yield replace(parting, again=tuple(asks), holds=said)
@@ -284,7 +284,7 @@ class JointStep(Joint):
     def _passes_guard(self, names: Sequence[str], *numbers: int) -> bool:
         """Return whether either version's guard allows the step; record the probes that ran."""
         self.product.ran.clear()
-        sides = zip(self.steps, self.product.states(names, numbers), strict=True)
+        sides = zip(self.steps, self.product.decode_states(names, numbers), strict=True)
         found = any(step is not None and passes_guard(step, state) for step, state in sides)
         self.product.probes |= self.product.ran
         return found
@@ -332,7 +332,7 @@ class JointStep(Joint):
             place
             for name, number in zip(self.writes, numbers, strict=True)
             if name in product.shared
-            for place in product.values.places(*product.pairs[number], name)
+            for place in product.values.diff(*product.pairs[number], name)
         )
 
     def _compare_answers(self, states: list[Parts], ends: tuple[StepEnd, StepEnd]) -> Places:
@@ -341,7 +341,7 @@ class JointStep(Joint):
             return ()
         sides = zip(self.product.answers, self.steps, states, ends, strict=True)
         old, new = (ask(step, state, end.written) for ask, step, state, end in sides if step)
-        return self.product.values.places(old, new, "answers")
+        return self.product.values.diff(old, new, "answers")
 
     def _compare_invariants(
         self, states: list[Parts], ends: tuple[StepEnd, StepEnd]

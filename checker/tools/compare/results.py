@@ -132,7 +132,7 @@ class Comparison:
         for each in fields(self):
             getattr(self, each.name).extend(getattr(other, each.name))
 
-    def stop(self, subject: Subject, name: str, reason: str) -> None:
+    def record_stop(self, subject: Subject, name: str, reason: str) -> None:
         """Record that the comparison of a scope, finding or scenario was stopped early."""
         self.stopped.append(name)
         self.gaps.append(Gap(subject, name, reason))
@@ -144,7 +144,7 @@ class Comparison:
             return "different"
         return "undetermined" if self.gaps else "same"
 
-    def failing(self, broker: str) -> list[ScenarioVerdicts]:
+    def failed_by(self, broker: str) -> list[ScenarioVerdicts]:
         """Return the scenarios of the other version that the `old` or `new` broker fails."""
         others = (each for each in self.verdicts if each.suite != broker)
         return [each for each in others if getattr(each, broker) != "pass"]
@@ -157,8 +157,8 @@ class Comparison:
         it does both, and None if it does neither.
         """
         kinds = {each.kind for each in self.differences}
-        forbids = bool(kinds & {"replaced", "reply", "removed", "raises"} or self.failing("old"))
-        allows = bool(kinds & {"replaced", "reply", "added", "raises"} or self.failing("new"))
+        forbids = bool(kinds & {"replaced", "reply", "removed", "raises"} or self.failed_by("old"))
+        allows = bool(kinds & {"replaced", "reply", "added", "raises"} or self.failed_by("new"))
         if forbids:
             return "neither" if allows else "stricter"
         return "looser" if allows else None

@@ -45,9 +45,7 @@ def split_by_field(place: PathChange) -> Places:
         return (place,)
     names = dict.fromkeys(name for kind in kinds for name in fields_of(kind) or ())
     pairs = ((name, *(getattr(each, name, ABSENT) for each in place[1:])) for name in names)
-    found = (
-        ValueComparer().places(one, other, f"{place.path}.{name}") for name, one, other in pairs
-    )
+    found = (ValueComparer().diff(one, other, f"{place.path}.{name}") for name, one, other in pairs)
     return tuple(each for some in found for each in some) or (place,)
 
 
@@ -75,7 +73,7 @@ class ValueComparer:
         `id()` is reused.
         """
 
-    def places(self, old: object, new: object, path: str = "") -> Places:
+    def diff(self, old: object, new: object, path: str = "") -> Places:
         """Return the differences between two values, each at the innermost field that differs."""
         if old is new or (type(old) in PLAIN and type(old) is type(new) and old == new):
             return ()
@@ -96,7 +94,7 @@ class ValueComparer:
             self._fields[kinds] = self._common_fields(*kinds)
         if (names := self._fields[kinds]) is not None:
             for name in names:
-                yield from self.places(getattr(old, name), getattr(new, name), f".{name}")
+                yield from self.diff(getattr(old, name), getattr(new, name), f".{name}")
         elif isinstance(old, Mapping) and isinstance(new, Mapping):
             yield from self._map_differences(old, new)
         elif isinstance(old, AbstractSet) and isinstance(new, AbstractSet):
@@ -105,9 +103,9 @@ class ValueComparer:
             )
         elif {*kinds} <= {tuple, list} and len(old) == len(new):
             for at, pair in enumerate(zip(old, new, strict=True)):
-                yield from self.places(*pair, f"[{at}]")
+                yield from self.diff(*pair, f"[{at}]")
         elif isinstance(old, Enum) and isinstance(new, Enum):
-            yield from self.places(old.value, new.value)
+            yield from self.diff(old.value, new.value)
         elif (kinds[0], old) != (kinds[1], new) and not all(map(self.is_opaque, (old, new))):
             yield PathChange("", old, new)
 
@@ -116,10 +114,10 @@ class ValueComparer:
         left = dict(new.items())
         found: list[PathChange] = []
         for key, value in old.items():
-            alike = (each for each in left if not self.places(key, each))
+            alike = (each for each in left if not self.diff(key, each))
             other = left.pop(key if key in left else next(alike, ABSENT), ABSENT)
-            if self.places(value, other):
-                found.extend(self.places(value, other, f"[{format_value(key)}]"))
+            if self.diff(value, other):
+                found.extend(self.diff(value, other, f"[{format_value(key)}]"))
         found += (
             PathChange(f"[{format_value(key)}]", ABSENT, value) for key, value in left.items()
         )

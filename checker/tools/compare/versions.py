@@ -105,14 +105,14 @@ class SpecVersion:
         try:
             return import_module(f"{self.package}.{name}")
         except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever its author got wrong
-            raise CommandError(f"{self.name} does not import: {self.failure(error)}") from None
+            raise CommandError(f"{self.name} does not import: {self.error_text(error)}") from None
 
     def path_of(self, file: str) -> str | None:
         """Return a file's path relative to this version, or None if it is not one of its files."""
         path = file.removeprefix(f"{self.root}/")
         return path if path.startswith(FOLDERS) and "/compare/" not in path else None
 
-    def failure(self, error: BaseException) -> str:
+    def error_text(self, error: BaseException) -> str:
         """Describe an exception, with the last file and line of this version in its traceback."""
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
         places = [f"{path}:{line}" for path, line in frames if path]
@@ -153,7 +153,7 @@ class SpecVersion:
             built = self["scope_named"](scope).build()
         return built
 
-    def answers(self) -> Callable[[Step, Parts, Parts], Parts]:
+    def answer_extractor(self) -> Callable[[Step, Parts, Parts], Parts]:
         """Return a function that extracts the answers that clients got in one step of a script.
 
         Its result is keyed by the kind of answer and a running number within that kind.
@@ -161,7 +161,6 @@ class SpecVersion:
         owner_of = self["owner_of"]
 
         def step_answers(step: Step, before: Parts, after: Parts) -> Parts:
-            """Return the answers of one step, keyed by their kind and number."""
             found, counts = {}, Counter[str]()
             for each in owner_of(step.rule).answers(step, before, after):
                 kind = type(each).__name__.lower()
@@ -171,7 +170,7 @@ class SpecVersion:
 
         return step_answers
 
-    def world(self, scope: str) -> Setup | None:
+    def case_setup(self, scope: str) -> Setup | None:
         """Return the `[world]` table that a case file needs to run a scope as this version does.
 
         Returns None for a defect or a remedy outside its own scope, because a case file cannot
@@ -233,8 +232,8 @@ class Loader(SourceFileLoader):
         """Execute the module's source, rewritten so that its changed code reports when it runs."""
         importer, sources = self._importer, self._importer.sources
         path = self._file.relative_to(importer.root).as_posix()
-        code = sources.instrumented(importer.side, path, source_of(self._file, importer.package))
-        vars(module)[PROBE] = sources.note
+        code = sources.instrument(importer.side, path, source_of(self._file, importer.package))
+        vars(module)[PROBE] = sources.record_probe
         exec(compile(code, self._file, "exec"), vars(module))  # noqa: S102 - what an import does
 
 
@@ -249,7 +248,7 @@ def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
         ) from None
 
 
-def root_of(name: str | None, stack: ExitStack) -> Path | None:
+def locate_or_extract(name: str | None, stack: ExitStack) -> Path | None:
     """Return the folder of a named version; a commit is first extracted to a temporary folder.
 
     Returns None if the name is neither, and the working copy if there is no name.
@@ -337,7 +336,7 @@ def open_versions(
     applied to both versions, or only to the new one if no version is named.
     """
     with ExitStack() as stack:
-        given = [(name, root_of(name, stack)) for name in (old, new)]
+        given = [(name, locate_or_extract(name, stack)) for name in (old, new)]
         if new is None and given[0][1] is None:
             given.reverse()
         sources = Sources(*(root or working_copy() for _, root in given))

@@ -289,7 +289,7 @@ def describe_call(name: str) -> Facts:
 
 
 def mention_catalogue(field: str) -> Catalogue:
-    """Return the catalogue of the `functions`, `commands` or `replies` (`field`) in clauses."""
+    """Return the `Catalogue` of the names that clauses list under `field`, such as `replies`."""
 
     def names() -> Iterator[str]:
         """Yield the names that clauses mention, except the calls, which have their own entries."""

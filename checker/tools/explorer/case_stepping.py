@@ -155,7 +155,7 @@ class CallStepper:
             messages = [each for each in messages if each[0].label != describe_next(step)]
         yield from messages
         for name, front in kept.cluster.frontends.items():
-            for words, call in calls_of(name, front, f"x{len(path)}"):
+            for words, call in offered_calls(name, front, f"x{len(path)}"):
                 group = FAULTS if call.call == "restart" else f"Frontend {name}"
                 if call.call != "refresh" or self.case.plane.mode != "memory":
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
@@ -167,12 +167,12 @@ class CallStepper:
             return heard
         kind, argument = HEARING[step.call]
         told = step.frontend, made.args["segment"], kind(made.args[argument])
-        for name, item, one in self._in_flight(heard):
+        for name, item, one in self._messages_in_flight(heard):
             if (one.frontend, one.body.segment_id, one.answer) == told:
                 return {**heard, (name, item): one.answer}
         return heard
 
-    def _in_flight(self, heard: Heard) -> Iterator[tuple[str, int, SavedMessage]]:
+    def _messages_in_flight(self, heard: Heard) -> Iterator[tuple[str, int, SavedMessage]]:
         """Yield each message that has been sent, but whose reply is not handled yet."""
         for name, several in self._run.messages.kept.items():
             for item, one in enumerate(several):
@@ -200,7 +200,7 @@ class CallStepper:
                 cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
         if given := [it.record for one in topics for some in one.delivered.values() for it in some]:
             cluster.facts[CONSUMERS]["was given"] = snapshots.format_records(given)
-        for name, item, one in self._in_flight(heard):
+        for name, item, one in self._messages_in_flight(heard):
             title = f"{name}[{item}]" if item else name
             cluster.messages.append(snapshots.message_of(one.frontend, title, one.body, one.answer))
             groups = {"deliver": BROKERS, "hear": f"Frontend {one.frontend}", "lose": FAULTS}
@@ -216,7 +216,7 @@ def follows_case(path: Path) -> bool:
     return all(each.token == NEXT for each in path[1:])
 
 
-def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, CallStep]]:
+def offered_calls(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, CallStep]]:
     """Yield (label, call) for each call of a frontend that the explorer offers as a next step.
 
     These calls need no arguments from the user. `fresh` is the name for the data that a call sends.

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, get_args, get_origin, get_type_hints
 
 from malachi_model.checker.support.inputs import FILE_BYTES
-from malachi_model.checker.tools.explorer.links import DAMAGED, ExplorerError, packed, unpacked
+from malachi_model.checker.tools.explorer.links import DAMAGED, ExplorerError, pack, unpack
 from malachi_model.checker.tools.explorer.picture import Box
 
 
@@ -40,12 +40,12 @@ class Excerpt:
     contradicts: list[int]
     report: list[str]
 
-    def packed(self) -> str:
+    def pack(self) -> str:
         """Return the excerpt compressed and encoded for use in a link."""
         text = json.dumps(astuple(self), separators=(",", ":"))
         if len(text) > FILE_BYTES:
             raise ExplorerError("these events are too large to draw: use `malachi-model judge`")
-        return packed(text)
+        return pack(text)
 
 
 hints_of = lru_cache(get_type_hints)
@@ -71,7 +71,7 @@ def unpack_excerpt(word: str) -> Excerpt:
     """Decode an excerpt from its packed form in a link. Raises ExplorerError."""
     damaged = ExplorerError(DAMAGED.format("its events cannot be read"))
     try:
-        found: Excerpt = decode_as(Excerpt, json.loads(unpacked(word)))
+        found: Excerpt = decode_as(Excerpt, json.loads(unpack(word)))
     except (ValueError, RecursionError):
         raise damaged from None
     if not all(0 <= each < len(found.frames) for each in (found.at, *found.contradicts)):

@@ -64,13 +64,13 @@ def parse_link(text: str) -> Link:
     return Link(**said, at=None if at is None else int(at), steps=taken)
 
 
-def packed(text: str) -> str:
+def pack(text: str) -> str:
     """Compress a string and encode it with URL-safe characters."""
     return urlsafe_b64encode(zlib.compress(text.encode(), 9)).decode().rstrip("=")
 
 
-def unpacked(word: str) -> str:
-    """Decode and decompress a string that `packed` produced. Raises ExplorerError if damaged."""
+def unpack(word: str) -> str:
+    """Decode and decompress a string that `pack` produced. Raises ExplorerError if damaged."""
     stream = zlib.decompressobj()
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()

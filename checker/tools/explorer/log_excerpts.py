@@ -65,7 +65,7 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
     logged = LoggedState(ranges, named[-NAMED:], report.kinds)
     others = found.contradicts if found else ()
     drawn = Frames(logged, event.place, others)
-    drawn.follow(read(LogReport()))
+    drawn.draw_frames(read(LogReport()))
     word = "impossible" if report.impossible else "harm" if found else ""
     goal = f"the first {word}{' event' * bool(report.impossible)}" if found else "the last one"
     of = f" of {', '.join(map(key_text, sorted(ranges)))}" * bool(ranges)
@@ -90,7 +90,7 @@ def excerpt_of_text(name: str, text: str) -> Excerpt:
 
 
 def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
-    """Judge a log; return the report, the first impossible event or else harm, and its event.
+    """Judge a log; return its report, its first impossible event or else harm, and that event.
 
     Without a violation, the event is the last one that concerns a range.
     """
@@ -155,7 +155,7 @@ class Frames:
         self.frames: list[Frame] = []
         self.numbers: dict[EventPlace, int] = {}
 
-    def follow(self, events: Iterable[LogEvent]) -> None:
+    def draw_frames(self, events: Iterable[LogEvent]) -> None:
         """Read and draw events until all wanted positions in the log have been reached."""
         due, waiting = set(self._pinned), deque[LogEvent]()
         for event in filter(self._is_relevant, events):
@@ -174,7 +174,7 @@ class Frames:
         raise log_changed_error(min(due))
 
     def _is_relevant(self, event: LogEvent) -> bool:
-        """Return whether an event is wanted, is an open or snapshot, or affects a drawn range."""
+        """Return whether an event must be drawn, is an open or snapshot, or affects the ranges."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True
@@ -193,7 +193,7 @@ class Frames:
         return any(range_of(e) in ranges for ids in (named, ids_in(line.get("after"))) for e in ids)
 
     def _draw_or_skip(self, event: LogEvent) -> None:
-        """Draw an event if it is wanted; otherwise only update the known state."""
+        """Draw an event if the verdict names it; otherwise only update the known state."""
         if event.place in self._pinned:
             self._draw(event)
             return
@@ -207,20 +207,20 @@ class Frames:
         notes = [f"Left out here, but in the picture: {counted(self._skipped, 'earlier event')}."]
         notes, self._skipped = notes * bool(self._skipped), 0
         if not self.frames:
-            picture = logged.picture(nodes, logged.segments())
+            picture = logged.picture(nodes, logged.segments_to_draw())
             self.frames.append(Frame("Before these events", picture, {}, notes))
             notes = []
         notes += [f"Events of {place.node} may be lost before this one."] * event.is_behind_gap
         if is_from_frontend(place) and place.name != "open":
             with suppress(*UNREAD):  # both stamps of a call show the same segments
                 logged.record_frontend(event, stamps_of(event.fields)[0])
-        shown = logged.segments()
+        shown = logged.segments_to_draw()
         before = logged.picture(nodes, shown)
         try:
             logged.apply_event(event)
         except UNREAD as error:
             notes.append(f"This event cannot be read: {error}")
-        picture = logged.picture(nodes, shown | logged.segments())
+        picture = logged.picture(nodes, shown | logged.segments_to_draw())
         mark_changes(picture, before)
         values = {name: in_brief(term, 1000) for name, term in event.fields.items()}
         label = event_in_words(place.node, event.fields)

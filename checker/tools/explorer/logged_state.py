@@ -30,11 +30,11 @@ REMEMBERED = 1024
 class LogNames(Detail):
     """Formats the ids of ranges and segments as `judge` prints them."""
 
-    def range(self, range_id: RangeId) -> str:
+    def range_name(self, range_id: RangeId) -> str:
         """Return the name of a range, such as `t.0`."""
         return key_text(range_id)
 
-    def segment(self, segment_id: SegmentId) -> str:
+    def segment_name(self, segment_id: SegmentId) -> str:
         """Return the name of a segment, such as `t.0.1`."""
         return key_text(segment_id)
 
@@ -176,7 +176,7 @@ class LoggedState:
         if len(self._copies) > REMEMBERED + len(self.named):
             del self._copies[next(each for each in self._copies if each not in self.named)]
 
-    def segments(self) -> set[SegmentId]:
+    def segments_to_draw(self) -> set[SegmentId]:
         """Return the segments to draw: those in `named`, and the latest ones of each range."""
         views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
@@ -188,7 +188,7 @@ class LoggedState:
             range_box(each, self._listed, shown, "no segment is known", each in self._retired)
             for each in sorted(self.ranges)
         ]
-        stored = [self._segment_box(each) for each in sorted(shown & self._copies.keys())]
+        stored = [self._segment_copies_box(each) for each in sorted(shown & self._copies.keys())]
         source = "its logged commands" if self._has_commands else "what frontends were answered"
         nothing = [Box("nothing", text="no store has logged anything of this")]
         return [
@@ -198,7 +198,6 @@ class LoggedState:
         ]
 
     def _frontend_box(self, node: str, shown: set[SegmentId]) -> Box:
-        """Return a frontend's column in the picture."""
         boxes = [Box("nothing", text="its state is not logged up to here")]
         if held := dict(sorted(self._held.get(node, {}).items())):
             view = [
@@ -207,14 +206,13 @@ class LoggedState:
             ]
             front = frontend_of(Stamp(held, {}, None))
             ids = ", ".join(map(key_text, sorted(front.sequences.items())))
-            memory = ClusterDrawing(DrawnCluster(), NAMES).memory(front)
+            memory = ClusterDrawing(DrawnCluster(), NAMES).memory_boxes(front)
             boxes = [Box("view", "view", "", view, note=PARTIAL), *memory]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
         return Box("lane", boxes=[Box("wire"), own, Box("wire")])
 
-    def _segment_box(self, segment_id: SegmentId) -> Box:
-        """Return the box that shows the copies of a segment."""
+    def _segment_copies_box(self, segment_id: SegmentId) -> Box:
         listed = self._listed.get(segment_id)
         segment = listed if isinstance(listed, Segment) else None
         copies = sorted(self._copies[segment_id].items())

@@ -18,7 +18,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import stages
 from malachi_model.checker.tools.explorer.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.tools.explorer.subjects import check_length, setup_for, subject_of
+from malachi_model.checker.tools.explorer.subjects import check_length, open_subject, setup_for
 
 SECONDS, MOST_SECONDS = 5, 80
 """The time limit of the first search, and the highest limit of repeated searches, in seconds."""
@@ -65,9 +65,9 @@ class Walk:
 
     def __init__(self, link: Link) -> None:
         self.given, self.beside = link, link.beside
-        self.subject = subject = subject_of(link.open or link.scope, link.case)
+        self.subject = subject = open_subject(link.open or link.scope, link.case)
         self.rule = link.rule or subject.rule
-        self.stage = subject.stage(self.rule)
+        self.stage = subject.stepper_for(self.rule)
         self.path = [self.stage.first]
         self.notices: list[str] = []
         begun = len(subject.lesson.given) if subject.lesson else 0
@@ -143,7 +143,7 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Take steps from the current position; if they leave the run, they replace its rest."""
+        """Take the steps with these ids from here; if they leave the run, replace its rest."""
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)
@@ -155,7 +155,7 @@ class Walk:
         A step that cannot be taken under those rules is skipped, and the state before it is
         repeated.
         """
-        stage = self.subject.stage(rule)
+        stage = self.subject.stepper_for(rule)
         taken, aligned, notes = [stage.first], [stage.first], []
         for number, own in enumerate(self.past[1:], 1):
             same_token = stages.matching_choices(self.stage.choices(self.path[:number]), own.token)
@@ -181,11 +181,11 @@ class Walk:
             aligned.append(taken[-1])
         return aligned, notes
 
-    def swap(self) -> None:
+    def swap_rules(self) -> None:
         """Switch to the rules shown for comparison, and replay the run up to here under them."""
         self.path = list(dict.fromkeys(self.replay_under(self.beside)[0]))
         self.rule, self.beside = self.beside, self.rule
-        self.stage, self.at = self.subject.stage(self.rule), len(self.path) - 1
+        self.stage, self.at = self.subject.stepper_for(self.rule), len(self.path) - 1
 
     def search(self, seconds: float) -> ViolationSearch:
         """Search for the shortest path from here that breaks an invariant not yet broken."""
@@ -200,7 +200,7 @@ class Walk:
             moves, law = report.trace.moves, report.trace.law
             return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
-                tuple(each.token for each in self.stage.follow(self.path[self.at], moves)[1:]),
+                tuple(each.token for each in self.stage.replay(self.path[self.at], moves)[1:]),
                 tuple(each.label for each in moves),
             )
         states, other = counted(report.states, "state"), " other" * bool(broken)

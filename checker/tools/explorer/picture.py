@@ -74,7 +74,7 @@ def _with_keys(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
         yield (box.kind, box.title, seen[box.kind, box.title]), box
 
 
-def pictures(*clusters: DrawnCluster, has_ranges: bool = False) -> list[list[Box]]:
+def draw_clusters(*clusters: DrawnCluster, has_ranges: bool = False) -> list[list[Box]]:
     """Return a picture (a list of boxes) of each cluster, with the same naming scheme in all.
 
     Names include the topic if there are several topics. They include the range if there are several
@@ -100,13 +100,13 @@ class Detail:
     has_ranges: bool
     has_replicas: bool
 
-    def range(self, range_id: RangeId) -> str:
+    def range_name(self, range_id: RangeId) -> str:
         """Return the name of a range: `r0` or `t.r0`."""
         return f"{range_id.topic}." * self.has_topics + f"r{range_id.seq}"
 
-    def segment(self, segment_id: SegmentId) -> str:
+    def segment_name(self, segment_id: SegmentId) -> str:
         """Return the name of a segment: `s1`, `r0.s1` or `t.r0.s1`."""
-        return f"{self.range(segment_id.range_id)}." * self.has_ranges + f"s{segment_id.seq}"
+        return f"{self.range_name(segment_id.range_id)}." * self.has_ranges + f"s{segment_id.seq}"
 
     def describe_segment(self, segment: Segment) -> str:
         """Describe a segment as the control plane or a view lists it."""
@@ -119,7 +119,7 @@ class Detail:
         """Describe a command in a frontend's journal."""
         segment_id = getattr(command, "segment_id", None)
         verb = command.tag.replace("_segment", "").replace("_", " ")
-        return verb if segment_id is None else f"{verb} {self.segment(segment_id)}"
+        return verb if segment_id is None else f"{verb} {self.segment_name(segment_id)}"
 
 
 class ClusterDrawing:
@@ -128,29 +128,30 @@ class ClusterDrawing:
     def __init__(self, cluster: DrawnCluster, detail: Detail) -> None:
         self.cluster, self.detail = cluster, detail
         self.plane = Metadata() if cluster.plane is None else merged(cluster.plane)
-        self.truth = list(self.listing(self.plane))
+        self.truth = list(self.metadata_boxes(self.plane))
 
     def boxes(self) -> Iterator[Box]:
         """Yield the top-level boxes of the picture."""
         cluster = self.cluster
         yield Box("plane", "Control plane", "what is agreed", self.truth)
-        yield Box("lanes", boxes=[self.lane(*each) for each in cluster.frontends.items()])
-        yield Box("brokers", "Brokers", "what is stored", list(self.brokers()))
+        yield Box("lanes", boxes=[self.column_box(*each) for each in cluster.frontends.items()])
+        yield Box("brokers", "Brokers", "what is stored", list(self.broker_boxes()))
+        consumers = {CONSUMERS: self.consumer_boxes()}
         cards = [
             Box("card", title, boxes=facts)
             for title in (snapshots.PRODUCERS, CONSUMERS, snapshots.COORDINATOR, snapshots.OTHERS)
-            if (facts := [*(self.consumers() if title == CONSUMERS else ()), *self.facts(title)])
+            if (facts := [*consumers.get(title, ()), *self.fact_boxes(title)])
         ]
         if cards:
             yield Box("cards", boxes=cards)
-        if left := self.facts(LEFT):
+        if left := self.fact_boxes(LEFT):
             yield Box("left", LEFT, boxes=left)
 
-    def facts(self, owner: str) -> list[Box]:
+    def fact_boxes(self, owner: str) -> list[Box]:
         """Return a box for each line of text about a participant, such as a frontend."""
         return [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
 
-    def listing(self, listed: Metadata) -> Iterator[Box]:
+    def metadata_boxes(self, listed: Metadata) -> Iterator[Box]:
         """Yield boxes for the metadata: ranges, segments, topic policies and committed offsets."""
         detail = self.detail
         for range_id, block in sorted(listed.ranges.items()):
@@ -162,7 +163,7 @@ class ClusterDrawing:
             first, last = block.key_start, block.key_end - 1
             keys = f"key {first}" if first == last else f"keys {first}-{last}"
             keys += ", retired" * (block.state is State.SEALED)
-            title, text = (detail.range(range_id), keys) if detail.has_ranges else ("", "")
+            title, text = (detail.range_name(range_id), keys) if detail.has_ranges else ("", "")
             yield Box("range", title, text, segments)
         if not listed.topics:
             yield Box("nothing", text="no topic")
@@ -175,13 +176,13 @@ class ClusterDrawing:
             for range_id, at in sorted(positions.items()):
                 where = f"source {at[0]}, offset {at[1]}" if isinstance(at, tuple) else at
                 yield Box(
-                    "fact", f"group {group}", f"committed {detail.range(range_id)} at {where}"
+                    "fact", f"group {group}", f"committed {detail.range_name(range_id)} at {where}"
                 )
 
-    def lane(self, name: str, front: Frontend) -> Box:
+    def column_box(self, name: str, front: Frontend) -> Box:
         """Return a frontend's column in the picture: its pending reads, state and messages."""
         reads = [
-            Box("read", "read", "not installed yet", list(self.listing(merged(view))))
+            Box("read", "read", "not installed yet", list(self.metadata_boxes(merged(view))))
             for owner, view in self.cluster.reads
             if owner == name
         ]
@@ -189,20 +190,21 @@ class ClusterDrawing:
             Box(
                 "message",
                 f"answer to {each.name}" if each.is_answer else each.name,
-                f"{'from' if each.is_answer else 'to'} {self.detail.segment(each.segment_id)}"
+                f"{'from' if each.is_answer else 'to'} {self.detail.segment_name(each.segment_id)}"
                 + f": {each.says}" * bool(each.says),
                 style="up" if each.is_answer else "down",
             )
             for each in self.cluster.messages
             if each.frontend == name
         ]
-        listing = list(self.listing(merged(front.view)))
+        listing = list(self.metadata_boxes(merged(front.view)))
         note = "" if listing == self.truth else "differs from the control plane"
-        held = [Box("view", "view", "", listing, note=note), *self.memory(front), *self.facts(name)]
+        view = Box("view", "view", "", listing, note=note)
+        held = [view, *self.memory_boxes(front), *self.fact_boxes(name)]
         own = Box("frontend", f"Frontend {name}", "what it believes", held)
         return Box("lane", boxes=[Box("wire", boxes=reads), own, Box("wire", boxes=messages)])
 
-    def memory(self, front: Frontend) -> Iterator[Box]:
+    def memory_boxes(self, front: Frontend) -> Iterator[Box]:
         """Yield boxes for a frontend's local state, such as head segments and counters."""
         detail, now = self.detail, self.cluster.now
 
@@ -212,16 +214,16 @@ class ClusterDrawing:
             return [Box("fact", title, text)] if text else []
 
         heads = (
-            detail.segment(head.id) + f" on {' '.join(head.replica_set)}" * detail.has_replicas
+            detail.segment_name(head.id) + f" on {' '.join(head.replica_set)}" * detail.has_replicas
             for _, head in sorted(front.heads.items())
         )
         counters = (
-            str(offset) + f" in {detail.range(each)}" * detail.has_ranges
+            str(offset) + f" in {detail.range_name(each)}" * detail.has_ranges
             for each, offset in sorted(front.offsets.items())
         )
-        owed = sorted(detail.segment(each.segment_id) for each in front.rolling.values())
+        owed = sorted(detail.segment_name(each.segment_id) for each in front.rolling.values())
         awaited = sorted(
-            detail.segment(each.segment_id)
+            detail.segment_name(each.segment_id)
             + " (overdue)" * (now is not None and each.sent_at < now)
             for each in front.fencing.values()
         )
@@ -229,11 +231,11 @@ class ClusterDrawing:
         yield from fact_box("counter", counters, "none")
         yield from fact_box("owes", (f"a fence of {each}" for each in owed))
         yield from fact_box("awaits", (f"the end of {each}" for each in awaited))
-        yield from fact_box("unrecovered", map(detail.range, sorted(front.unrecovered)))
+        yield from fact_box("unrecovered", map(detail.range_name, sorted(front.unrecovered)))
         yield from fact_box("journal", map(detail.describe_command, front.journal or ()))
         yield from fact_box("places on", front.options.brokers if detail.has_topics else ())
 
-    def brokers(self) -> Iterator[Box]:
+    def broker_boxes(self) -> Iterator[Box]:
         """Yield boxes that show which brokers are up, and a box for each segment.
 
         A segment is shown if it is listed, stored or has acknowledged records.
@@ -243,11 +245,11 @@ class ClusterDrawing:
         if machines := [Box("broker", name, said, style=said) for name, said in states]:
             yield Box("machines", boxes=machines)
         known = {*cluster.copies, *self.plane.segments, *(e[0] for e in cluster.acknowledged)}
-        yield from map(self.segment, sorted(known))
+        yield from map(self.segment_box, sorted(known))
         if not known:
             yield Box("nothing", text="no record")
 
-    def segment(self, segment_id: SegmentId) -> Box:
+    def segment_box(self, segment_id: SegmentId) -> Box:
         """Return the box that shows the copies of a segment, the primary's first."""
         listed, held = self.plane.segments.get(segment_id), self.cluster.copies.get(segment_id, {})
         first = listed.replica_set[:1] if listed else ()
@@ -259,7 +261,7 @@ class ClusterDrawing:
                 "copy",
                 holder,
                 "primary" * (holder in first),
-                list(self.row(segment_id, held[holder], edge)),
+                list(self.record_boxes(segment_id, held[holder], edge)),
                 note="" if self.cluster.brokers.get(holder, True) else "down",
             )
             for holder in sorted(held, key=lambda each: (each not in {*first, PRIMARY}, each))
@@ -268,14 +270,15 @@ class ClusterDrawing:
             lost = [at for each, at, _ in self.cluster.acknowledged if each == segment_id]
             cells = [Box("record", str(at), "gone", style="missing") for at in sorted(lost)]
             if listed is not None:
-                cells = list(self.row(segment_id, Log(listed.start_offset), edge))
+                cells = list(self.record_boxes(segment_id, Log(listed.start_offset), edge))
             if all(each.kind == "nothing" for each in cells):
                 cells = [Box("nothing", text="no broker stores this segment")]
             rows = [Box("copy", "no copy", boxes=cells[-MOST_RECORDS:])]
         note = "not listed by the control plane" if listed is None and held else ""
-        return Box("segment", f"segment {self.detail.segment(segment_id)}", boxes=rows, note=note)
+        title = f"segment {self.detail.segment_name(segment_id)}"
+        return Box("segment", title, boxes=rows, note=note)
 
-    def row(self, segment_id: SegmentId, log: Log, edge: int | None) -> Iterator[Box]:
+    def record_boxes(self, segment_id: SegmentId, log: Log, edge: int | None) -> Iterator[Box]:
         """Yield boxes for the records in one copy of a segment.
 
         Markers between them show the fence, the sealed end and the positions of consumers.
@@ -293,7 +296,7 @@ class ClusterDrawing:
             if source == segment_id.range_id and self.segment_at(source, offset) == segment_id:
                 placed.append((offset, Box("cursor", name, f"at {offset}")))
         for offset, record in enumerate(log.records[hidden:], log.start + hidden):
-            placed.append((offset, self.cell(segment_id, offset, record, edge)))
+            placed.append((offset, self.cell_box(segment_id, offset, record, edge)))
         if edge is not None and edge > log.end:
             offsets = str(log.end) if edge == log.end + 1 else f"{log.end}-{edge - 1}"
             placed.append((log.end, Box("record", offsets, "missing", style="missing")))
@@ -301,7 +304,7 @@ class ClusterDrawing:
             yield Box("nothing", text="empty")
         yield from (box for _, box in sorted(placed, key=lambda each: each[0]))
 
-    def cell(self, segment_id: SegmentId, offset: int, record: Record, edge: int | None) -> Box:
+    def cell_box(self, segment_id: SegmentId, offset: int, record: Record, edge: int | None) -> Box:
         """Return the box for one stored record."""
         text = snapshots.format_bytes(record.value)
         text = f"“{text}”" if text.isdigit() else text  # not to be taken for an offset
@@ -333,13 +336,12 @@ class ClusterDrawing:
         source, offset = (0, 0) if cursor == vocabulary.START else cursor
         return sources.get(source), offset
 
-    def consumers(self) -> Iterator[Box]:
+    def consumer_boxes(self) -> Iterator[Box]:
         """Yield a box with the read position of each consumer."""
         for name, range_id, cursor in self.cluster.cursors:
             source, offset = self.read_position(range_id, cursor)
             where = "at the start" if cursor == vocabulary.START else f"at offset {offset}"
             if source != range_id:
-                where += (
-                    f" of its ancestor {self.detail.range(source)}" if source else " of no range"
-                )
-            yield Box("fact", name, f"reads {self.detail.range(range_id)}, {where}")
+                ancestor = source and f"its ancestor {self.detail.range_name(source)}"
+                where += f" of {ancestor or 'no range'}"
+            yield Box("fact", name, f"reads {self.detail.range_name(range_id)}, {where}")

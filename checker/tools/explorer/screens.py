@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import Finding
 from malachi_model.checker.model.findings.holes import hole_of
-from malachi_model.checker.report.messages import ShownStep, keep_marks
+from malachi_model.checker.report.messages import ShownStep, keep_relevant_holes
 from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, sequence_svg
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
@@ -24,7 +24,7 @@ from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
 from malachi_model.checker.tools.explorer.lessons import LessonAnswer, lessons
 from malachi_model.checker.tools.explorer.links import version
 from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, violations_of_run
-from malachi_model.checker.tools.explorer.picture import Box, mark_changes, pictures
+from malachi_model.checker.tools.explorer.picture import Box, draw_clusters, mark_changes
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
 from malachi_model.spec.clauses import clauses
@@ -132,7 +132,7 @@ class Screen:
     """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
 
 
-def screen_for(request: ScreenRequest) -> Screen:
+def handle_request(request: ScreenRequest) -> Screen:
     """Perform a request and return the resulting screen. Raises ExplorerError."""
     link = links.parse_link(request.link)
     try:
@@ -153,7 +153,7 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
     if request.beside is not None:
         walk.beside = request.beside
     if request.swap and walk.beside:
-        walk.swap()
+        walk.swap_rules()
     left = str(replace(before, at=steps, state="")), f"{counted(steps, 'step')}, to: {last.label}"
     return replace(
         screen_of(walk),
@@ -165,9 +165,9 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
 
 
 def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
-    """Return the steps of a run, with the marks of its finding's hole or its violations' holes."""
+    """Return a run's steps, marking the holes of its finding or else of its violations."""
     steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
-    return keep_marks(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
+    return keep_relevant_holes(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
 
 
 def diagram_of(walk: Walk) -> str:
@@ -272,12 +272,12 @@ def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") 
 
 
 def saved_failure(walk: Walk, path: Path) -> list[ShownViolation]:
-    """Return the failure that a saved case file records, as a list of 0 or 1 violations.
+    """Return a list with the failure that a saved case records; empty if it records none.
 
     The list is empty unless `path` follows the case up to the failing step.
     """
     subject, found = walk.subject, walk.subject.failure
-    if found is None or path[0] is not subject.stage(subject.rule).first:
+    if found is None or path[0] is not subject.stepper_for(subject.rule).first:
         return []
     taken = tuple(each.token for each in path[1 : found.step + 1])
     return [clause_violation(*found)] * (taken == subject.recorded[: found.step])
@@ -291,9 +291,9 @@ def panels_of(walk: Walk) -> list[Panel]:
     """
     stage, past = walk.stage, walk.past
     path, notes = walk.replay_under(walk.beside) if walk.beside else (past[:-1] or past, [])
-    beside = walk.subject.stage(walk.beside or walk.rule)
+    beside = walk.subject.stepper_for(walk.beside or walk.rule)
     clusters = (stage.cluster(past[-1]), beside.cluster(path[-1]))
-    own, other = pictures(*clusters, has_ranges=stage.has_ranges)
+    own, other = draw_clusters(*clusters, has_ranges=stage.has_ranges)
     mark_changes(own, other)
     is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts
     sides = [panel_of(walk, walk.rule, past, own, ["This step changed nothing."] * is_idle)]
@@ -307,7 +307,7 @@ def panels_of(walk: Walk) -> list[Panel]:
 
 def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Panel:
     """Return one panel: the picture of a state with its verdict."""
-    stage, case = walk.subject.stage(rule), walk.subject.case
+    stage, case = walk.subject.stepper_for(rule), walk.subject.case
     broken = list(shown_violations(path, rule, case.breaks.law if case and case.breaks else ""))
     verdict = f"{counted(len(broken), 'invariant')} broken"
     if not broken:
@@ -378,11 +378,11 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a sc
 def link_with_file(name: str, text: str) -> links.Link:
     """Return a link that embeds the given case, or an excerpt of the given event log."""
     if not OF_A_LOG.search(text.encode()):
-        return links.Link(case=links.packed(text))
+        return links.Link(case=links.pack(text))
     # The site compiles what it imports, and most readers open no log.
     from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415
 
-    return links.Link(version=version(), log=excerpt_of_text(name, text).packed())
+    return links.Link(version=version(), log=excerpt_of_text(name, text).pack())
 
 
 def answer(text: str) -> str:
@@ -396,7 +396,7 @@ def answer(text: str) -> str:
             content = decode_text(b64decode(asked.pop("file")))
             asked["link"] = str(link_with_file(asked.pop("name", "log"), content))
         if asked["link"]:
-            return json.dumps({"screen": screen_for(ScreenRequest(**asked))}, default=_fields)
+            return json.dumps({"screen": handle_request(ScreenRequest(**asked))}, default=_fields)
     except (links.ExplorerError, UnreadableError, CommandError) as error:
         return json.dumps({"error": str(error)})
     questions = {name: each.question for name, each in lessons().items()}

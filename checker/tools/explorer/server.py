@@ -38,7 +38,7 @@ class ExplorerServer(ThreadingTCPServer):
         self.address = f"http://{LOOPBACK}:{self.server_address[1]}/"
         self.links: dict[str, str] = {}
 
-    def address_of(self, link: str) -> str:
+    def register_url(self, link: str) -> str:
         """Return the URL of a link; for a long link, register and return a short redirect.
 
         A shortened URL cannot be guessed, because a link may contain records.

@@ -252,7 +252,7 @@ def _carried_message(task: Task) -> MessageInFlight | None:
 
 
 def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add any other variable to `cluster`, as a read, a cursor or its display form `said`."""
+    """Add any other state variable to `cluster`: as a read, a cursor, or the text in `said`."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):
@@ -354,7 +354,6 @@ def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
 
 
 def _fencecore_view(listed: fencecore.Segments) -> View:
-    """Return a view that lists the segments of a FenceCore state."""
     segments = Map(
         (
             part.segment_of(seq),

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Set
 from malachi_model.checker.model.cases.old_labels import in_old_wording
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.report.messages import ShownStep, folded_label, shown_step
+from malachi_model.checker.report.messages import ShownStep, replay_step, shortened_label
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
@@ -86,7 +86,7 @@ def slug(words: str) -> str:
     return re.sub(r"[^\w.]+", "-", words)
 
 
-def token_of(step: str, label: str) -> str:
+def outcome_id(step: str, label: str) -> str:
     """Return the id by which a link names one outcome of a step."""
     return f"{slug(step)}~{checksum(in_old_wording(label))[:4]}"
 
@@ -119,7 +119,7 @@ class ModelStepper:
             for step in self.model.steps:
                 for label, values in run_rule(step, [visit.parts[name] for name in step.reads]):
                     after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
-                    token, said = token_of(step.name, label), folded_label(label)
+                    token, said = outcome_id(step.name, label), shortened_label(label)
                     if token in found:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
@@ -148,19 +148,19 @@ class ModelStepper:
             _, step, after, label = self._outcomes(visit)[token]
             of_step = self._judge.step_violations(step, visit.parts, after)
             broken = (*of_step, *self._judge.state_violations(after))
-            told = shown_step(step, visit.parts, Move(step.name, label, after), visit.shown)
+            told = replay_step(step, visit.parts, Move(step.name, label, after), visit.shown)
             steps = (*visit.shown, told)
             visit.following[token] = Visit(after, token, step.name, label, broken, shown=steps)
         return visit.following.get(token)
 
-    def follow(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
+    def replay(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
         """Replay the steps of a counterexample or a case, and return the states.
 
         The steps must come from the same rules as this stage has.
         """
         path = [start]
         for move in moves:
-            token = token_of(move.step, move.label)
+            token = outcome_id(move.step, move.label)
             outcomes = self._outcomes(path[-1])
             while token + TWIN in outcomes and outcomes[token][2] != move.parts:
                 token += TWIN

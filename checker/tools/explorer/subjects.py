@@ -32,8 +32,8 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStepper
 from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
-from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpacked
-from malachi_model.checker.tools.explorer.stages import ModelStepper, Stepper, slug, token_of
+from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpack
+from malachi_model.checker.tools.explorer.stages import ModelStepper, Stepper, outcome_id, slug
 
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
@@ -80,7 +80,7 @@ class ExplorerSubject:
     failure: SavedFailure | None = None
     stages: dict[str, Stepper] = field(default_factory=dict)
 
-    def stage(self, rule: str) -> Stepper:
+    def stepper_for(self, rule: str) -> Stepper:
         """Return the object that executes the opened scope or case under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
@@ -212,13 +212,13 @@ def catalog() -> Iterator[MenuEntry]:
 
 
 @lru_cache(maxsize=16)
-def subject_of(name: str, packed_case: str = "") -> ExplorerSubject:
+def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
     The name is that of a lesson, a defect, a finding, an assumption or a scope.
     """
     if packed_case:
-        return case_subject(parse(unpacked(packed_case)))
+        return case_subject(parse(unpack(packed_case)))
     if name in lessons():
         return lesson_subject(name, lessons()[name])
     found = None if scope_named(name) else evidence_named(name)
@@ -235,7 +235,7 @@ def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
     """Return a lesson as a subject of the explorer, with its steps as the stored run."""
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
     subject = ExplorerSubject(title, lesson.story, lesson.scope, lesson=lesson)
-    stage = subject.stage(SPECIFIED)
+    stage = subject.stepper_for(SPECIFIED)
     path = [stage.first]
     for label in (*lesson.given, *(task.step for task in lesson.tasks)):
         tokens = {each.label: each.token for each in stage.choices(path)}
@@ -254,7 +254,7 @@ def counterexample_case(found: Evidence, trace: Trace) -> str:
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:
-    """Return a defect, finding or assumption as a subject; load or search its counterexample."""
+    """Open a defect, finding or assumption, with its stored or newly searched counterexample."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
@@ -316,7 +316,7 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
     Some results need the whole run: outcomes that differ from what the case expects, and liveness
     goals that are never reached. They are attached as notes to the steps concerned.
     """
-    stage = subject.stage(subject.rule)
+    stage = subject.stepper_for(subject.rule)
     assert isinstance(stage, ModelStepper), "the case names a scope"
     names = {each.name for each in stage.model.steps}
     known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
@@ -324,7 +324,7 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
     run = scope_cases.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)
     with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
         run.result()
-    path = stage.follow(stage.first, run.moves)
+    path = stage.replay(stage.first, run.moves)
     for each in run.departures:
         path[min(each.step, len(run.moves))].notes += (f"Not as the case says: {each.text()}",)
     if run.broken and case.breaks is not None:
@@ -334,7 +334,7 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
         path[-1].broken += run.broken
         path[-1].notes += (f"{how} for ever, and what is due never happens.",)
     rest = (
-        token_of(each.step, each.outcome) if each.outcome else slug(each.step)
+        outcome_id(each.step, each.outcome) if each.outcome else slug(each.step)
         for each in case.steps[len(run.moves) :]
     )
     return replace(subject, case=case, recorded=(*(each.token for each in path[1:]), *rest))

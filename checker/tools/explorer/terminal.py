@@ -186,9 +186,9 @@ class Terminal:
         screen = self.screen
         return [screen.title, screen.about, *screen_lines(screen, get_terminal_size().columns)]
 
-    def ask(self, request: ScreenRequest) -> Iterable[str]:
-        """Perform a request, make its screen current, note any run left, and return the lines."""
-        self.screen = screens.screen_for(request)
+    def perform(self, request: ScreenRequest) -> Iterable[str]:
+        """Perform a request, remember any abandoned run, and return the new screen's lines."""
+        self.screen = screens.handle_request(request)
         self.branches.update([self.screen.left] if self.screen.left else [])
         return screen_lines(self.screen, get_terminal_size().columns)
 
@@ -198,28 +198,29 @@ class Terminal:
         match key:
             case _ if key.isdecimal():
                 choice = screen.choices[parse_number(key, 1, len(screen.choices)) - 1]
-                return self.ask(replace(here, take=(choice.token,)))
+                return self.perform(replace(here, take=(choice.token,)))
             case "b" | "g":
                 at = screen.at - 1 if key == "b" else parse_number(rest, 0, len(screen.labels) - 1)
-                return self.ask(replace(here, at=at))
+                return self.perform(replace(here, at=at))
             case "f" | "" if screen.ahead:
-                return self.ask(replace(here, take=(screen.ahead,)))
+                return self.perform(replace(here, take=(screen.ahead,)))
             case "y" if found and found.way:
-                return self.ask(replace(here, take=found.way))
+                return self.perform(replace(here, take=found.way))
             case "c" | "y":
                 return self.search(found.longer if found and found.longer else SECONDS)
             case "w" if rest:
-                return self.ask(replace(here, beside="" if rest == "off" else rest))
+                return self.perform(replace(here, beside="" if rest == "off" else rest))
             case "x" if screen.beside:
-                return self.ask(replace(here, swap=True))
+                return self.perform(replace(here, swap=True))
             case "r" if rest:
                 links = list(self.branches)
-                return self.ask(ScreenRequest(links[parse_number(rest, 1, len(links)) - 1]))
+                return self.perform(ScreenRequest(links[parse_number(rest, 1, len(links)) - 1]))
             case "o" if rest:
-                self.ask(ScreenRequest(rest))
+                self.perform(ScreenRequest(rest))
                 return self.opening_lines()
             case "s" if rest:
-                return [save_case(Path(rest), screens.screen_for(replace(here, save=True)).saved)]
+                text = screens.handle_request(replace(here, save=True)).saved
+                return [save_case(Path(rest), text)]
             case "a" if screen.guide and (answers := screen.guide.answers):
                 chosen = answers[parse_number(rest, 1, len(answers)) - 1]
                 return [f"{'Right.' if chosen.is_right else 'No.'} {chosen.why}"]
@@ -248,7 +249,7 @@ class Terminal:
 
     def search(self, seconds: int) -> Iterator[str]:
         """Search for a violation from the current state, and yield the result as lines."""
-        self.ask(ScreenRequest(self.screen.link, search=seconds))
+        self.perform(ScreenRequest(self.screen.link, search=seconds))
         found = self.screen.searched
         assert found is not None, "it was asked for"
         yield found.words

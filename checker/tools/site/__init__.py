@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
-from malachi_model.checker.report.expectations import record_of, search_recorded
+from malachi_model.checker.report.expectations import expectation_of, search_recorded
 from malachi_model.checker.report.explanations import Explanation
 from malachi_model.checker.report.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError
@@ -42,8 +42,8 @@ def build(
     """
     require_site_extra()
     # These two import Sphinx.
-    from malachi_model.checker.tools.site.contents import contents  # noqa: PLC0415
-    from malachi_model.checker.tools.site.generator import generate  # noqa: PLC0415
+    from malachi_model.checker.tools.site.contents import assemble_book  # noqa: PLC0415
+    from malachi_model.checker.tools.site.generator import build_html  # noqa: PLC0415
 
     show = show or (lambda _: None)
     runs, found = read_runs(results), {}
@@ -52,13 +52,13 @@ def build(
         found[story.record.name] = story
     runnable = {name: story.trace for name, story in found.items()}
     if pyodide is not None and chosen is None:
-        searched = search_recorded([record_of(each) for each in ASSUMPTIONS if each.law])
+        searched = search_recorded([expectation_of(each) for each in ASSUMPTIONS if each.law])
         runnable |= {each.record.name: each.trace for each in searched.caught if each.trace}
-    book = contents(found, runs)
+    book = assemble_book(found, runs)
     with TemporaryDirectory() as name:
         made = Path(name)
         write_explorer(made / "explorer", pyodide, runnable)
-        for problem in generate(book, made, show):
+        for problem in build_html(book, made, show):
             complain(problem)
         replace_site(folder, made)
     return len(book.pages)

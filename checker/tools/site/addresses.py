@@ -46,14 +46,14 @@ class Links:
         """Give a page its anchors, and make its links and pictures work on the site."""
         self._anchors[f"{name}.html"] = _set_anchors(document)
         for text in list(document.findall(nodes.Text)):
-            if MENTION.search(text) and not _is_inside(text, UNLINKED):
-                text.parent.replace(text, list(self._with_links(name, str(text))))
+            if MENTION.search(text) and not _has_ancestor(text, UNLINKED):
+                text.parent.replace(text, list(self._link_mentions(name, str(text))))
         for image in list(document.findall(nodes.image)):
             self._copy_picture(name, image)
         for reference in list(document.findall(nodes.reference)):
             self._resolve_link(name, reference)
 
-    def broken(self) -> Iterator[str]:
+    def broken_link_lines(self) -> Iterator[str]:
         """Yield a line for each link to a file or an anchor that does not exist."""
         yield from self._missing
         for where, address in self._used:
@@ -61,7 +61,7 @@ class Links:
             if anchor and anchor not in self._anchors.get(page, {anchor}):
                 yield f"{where} links to {address}, but that page has no such anchor"
 
-    def _with_links(self, name: str, text: str) -> Iterator[nodes.Node]:
+    def _link_mentions(self, name: str, text: str) -> Iterator[nodes.Node]:
         """Yield a string as nodes, with each id and source location turned into a link."""
         done = 0
         for found in MENTION.finditer(text):
@@ -145,10 +145,9 @@ class Links:
         return file.partition("/")[0] != ".." and (self.book.root / file).exists()
 
 
-def _is_inside(node: nodes.Node, kinds: tuple[type, ...]) -> bool:
-    """Return whether a node has an ancestor of one of these types."""
+def _has_ancestor(node: nodes.Node, kinds: tuple[type, ...]) -> bool:
     parent: nodes.Node | None = node.parent
-    return parent is not None and (isinstance(parent, kinds) or _is_inside(parent, kinds))
+    return parent is not None and (isinstance(parent, kinds) or _has_ancestor(parent, kinds))
 
 
 def _set_anchors(document: nodes.document) -> set[str]:

@@ -31,7 +31,7 @@ def annotate_clauses(
         section["anchor"] = row.clause.id
         section["classes"].append("clause")
         section.append(nodes.container("", *body, classes=["statement"]))
-        section.append(elements.definition_list(_evidence(row, told), "evidence no-search"))
+        section.append(elements.definition_list(_clause_links(row, told), "evidence no-search"))
 
 
 def _name_links(clause: Clause) -> Iterator[Inline]:
@@ -43,7 +43,7 @@ def _name_links(clause: Clause) -> Iterator[Inline]:
             yield ". "
 
 
-def _evidence(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[str, list[Inline]]]:
+def _clause_links(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[str, list[Inline]]]:
     """Yield a label and links for a clause's code, invariants, counterexamples and tests."""
     clause = row.clause
     yield "Code", [source_link(code(each.function), each) for each in row.code]

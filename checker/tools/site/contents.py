@@ -35,8 +35,8 @@ EVIDENCE = {
 }
 
 
-def contents(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
-    """Return the site's `Book`, given the counterexamples (`told`) and conformance runs by name."""
+def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
+    """Return the site's pages, sidebar and link targets; `told` has the counterexamples by name."""
     rows, graphs = available_rows(), {each.name: each for each in drawings()}
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(ROOT)}
     pages["index"] = SitePage("README.md", _link_lessons)
@@ -87,7 +87,6 @@ def _sidebar(pages: Mapping[str, SitePage]) -> Sidebar:
 
 
 def _append_generated(make: Callable[[], nodes.section], document: nodes.document) -> None:
-    """Append the content that `make` generates to a page."""
     document.append(make())
 
 

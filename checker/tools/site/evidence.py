@@ -14,7 +14,7 @@ from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
-from malachi_model.checker.report.hole_overview import facts_of, summary
+from malachi_model.checker.report.hole_overview import bug_count_sentence, facts_of
 from malachi_model.checker.report.spec_lookup import find
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.site import table_rows
@@ -107,7 +107,7 @@ def findings_page() -> nodes.section:
     )
     page = section(
         "Holes and findings",
-        paragraph(summary()),
+        paragraph(bug_count_sentence()),
         table(hole_overview.COLUMNS, rows),
         paragraph(hole_overview.LEGEND),
     )
@@ -232,7 +232,6 @@ def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
 
 
 def _chapter_title(of_clause: TableRow) -> str:
-    """Return the title of the chapter to which a row's clause belongs."""
     return clause_of(of_clause.id).chapter.capitalize()
 
 

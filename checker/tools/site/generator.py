@@ -19,7 +19,7 @@ from sphinx.util.docutils import docutils_namespace, patch_docutils
 
 from malachi_model.checker.tools.site.addresses import Links
 from malachi_model.checker.tools.site.book import Book
-from malachi_model.checker.tools.site.manual import as_on_github
+from malachi_model.checker.tools.site.manual import strip_myst_syntax
 from malachi_model.checker.tools.site.ranking import Ranking
 from malachi_model.checker.tools.site.source_pages import source_pages
 
@@ -58,7 +58,7 @@ def setup(app: Sphinx) -> None:
     app.add_crossref_type("clause", "clause", objname="clause")
 
 
-def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]:
+def build_html(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]:
     """Write a book as HTML, passing progress to `show`; return broken links and warnings."""
     warnings = StringIO()
     with TemporaryDirectory() as name, patch_docutils(), docutils_namespace():
@@ -66,7 +66,7 @@ def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]
         _write_sources(book, sources)
         app = Sphinx(sources, None, folder, parsed, "html", dict(SETTINGS), None, warnings)
         handlers = Handlers(book, Links(book, sources), show)
-        app.connect("doctree-read", handlers.complete, EARLY)
+        app.connect("doctree-read", handlers.complete_page, EARLY)
         app.connect("html-page-context", handlers.add_scripts)
         app.connect("html-page-context", handlers.share_sidebar, EARLY)
         app.connect("html-collect-pages", handlers.source_pages)
@@ -75,7 +75,7 @@ def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]
     for old, new in book.redirects.items():
         (folder / f"{old}.html").write_text(_redirect_page(f"{new}.html"), "utf-8")
     (folder / ".nojekyll").touch()  # or GitHub Pages hides `_static`
-    return [*handlers.links.broken(), *strip_colors(warnings.getvalue()).splitlines()]
+    return [*handlers.links.broken_link_lines(), *strip_colors(warnings.getvalue()).splitlines()]
 
 
 class Handlers:
@@ -87,7 +87,7 @@ class Handlers:
         self.sidebars: dict[str, str] = {}
         self.languages = {alias for _, aliases, _, _ in get_all_lexers() for alias in aliases}
 
-    def complete(self, app: Sphinx, document: nodes.document) -> None:
+    def complete_page(self, app: Sphinx, document: nodes.document) -> None:
         """Add a parsed page's generated content, resolve its links, and index it for search."""
         name = app.env.docname
         page = self.book.pages[name]
@@ -119,7 +119,6 @@ class Handlers:
         render, folder = context["toctree"], name.rpartition("/")[0]
 
         def cached_sidebar(**options: object) -> str:
-            """Return the folder's sidebar, and render it on first use."""
             if folder not in self.sidebars:
                 self.sidebars[folder] = render(**options)
             return self.sidebars[folder]
@@ -172,7 +171,7 @@ def _write_sources(book: Book, folder: Path) -> None:
     for name, page in book.pages.items():
         text = (book.root / page.file).read_text("utf-8-sig") if page.file else ""
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / f"{name}.md").write_text(as_on_github(text), "utf-8")
+        (folder / f"{name}.md").write_text(strip_myst_syntax(text), "utf-8")
 
 
 def _redirect_page(address: str) -> str:

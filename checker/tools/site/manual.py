@@ -62,8 +62,8 @@ def redirects(pages: Iterable[str]) -> dict[str, str]:
     return {old: stems.get(stem, page_name(INDEX)) for old, stem in RELEASED.items()}
 
 
-def as_on_github(text: str) -> str:
-    """Return Markdown that MyST renders as GitHub does: no HTML comments, and no directives."""
+def strip_myst_syntax(text: str) -> str:
+    """Return Markdown without HTML comments and directives, so MyST renders it as GitHub does."""
     lines = text.split("\n")
     for token in MarkdownIt().parse(text):
         first, end = token.map or (0, 0)

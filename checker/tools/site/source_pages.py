@@ -21,7 +21,7 @@ def source_pages(root: Path, files: Iterable[str]) -> Iterator[tuple[str, str, s
     wanted = set(files)
     wanted |= {f"{each}/{name}" for each in wanted for name in _files_in(root / each)}
     for file in sorted(wanted):
-        shown = _folder_listing(root, file) if (root / file).is_dir() else _highlighted(root / file)
+        shown = _file_list_html(root, file) if (root / file).is_dir() else _source_html(root / file)
         title = escape(file)
         yield source_page_name(file), title, f'<h1 class="source">{title}</h1>{shown}'
 
@@ -31,15 +31,14 @@ def _files_in(path: Path) -> list[str]:
     return sorted(each.name for each in path.iterdir() if each.is_file()) if path.is_dir() else []
 
 
-def _folder_listing(root: Path, folder: str) -> str:
-    """Return an HTML list with a link to each file of a folder."""
+def _file_list_html(root: Path, folder: str) -> str:
     top = "../" * source_page_name(folder).count("/")
     pages = {name: quote(source_page_name(f"{folder}/{name}")) for name in _files_in(root / folder)}
     items = (f'<li><a href="{top}{to}.html">{escape(name)}</a></li>' for name, to in pages.items())
     return f"<ul>{''.join(items)}</ul>"
 
 
-def _highlighted(path: Path) -> str:
+def _source_html(path: Path) -> str:
     """Return a file as highlighted HTML, in which line 12 has the anchor `L-12`."""
     try:
         text = path.read_text("utf-8")

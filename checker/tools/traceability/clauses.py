@@ -15,7 +15,7 @@ from malachi_model.checker.report.citations import (
     ID,
     ROOT,
     SourcePlace,
-    citations,
+    citations_in_file,
     cited_anywhere,
     citing_tests_by_clause,
     code_by_clause,
@@ -205,7 +205,7 @@ def cited_clauses(changed: SourcePlace) -> list[str]:
     """Return the clause ids that the docstring of one of a defect's functions cites."""
     found = ID.findall(changed.said)
     page = ROOT / changed.file
-    known = citations(page, changed.file) if page.is_file() else ()
+    known = citations_in_file(page, changed.file) if page.is_file() else ()
     for place, ids in known:
         if (place.function, place.line) == (changed.function, changed.line):
             found += ids

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_s
 from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
 from malachi_model.checker.tools.explorer.stages import ModelStepper
 from tests.support.releases import released
 
@@ -86,7 +86,7 @@ def test_an_older_value_names_the_last_offset_and_no_other():
 
 @pytest.mark.parametrize("name", ["lesson-1", "lesson-2", "lesson-3", "lesson-4"])
 def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name, golden):
-    screen = screen_for(ScreenRequest(released("9734c5a", "links")[name]["link"]))
+    screen = handle_request(ScreenRequest(released("9734c5a", "links")[name]["link"]))
 
     assert any("is stored at" in each for each in screen.labels)
     (notice,) = screen.notices

@@ -18,7 +18,7 @@ from malachi_model.checker.model.findings.assumptions import (
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.counterexamples import trace_report
-from malachi_model.checker.report.messages import steps_of
+from malachi_model.checker.report.messages import replay_steps
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
@@ -40,7 +40,7 @@ def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
 
     assert trace is not None
     assert (trace.law.name, len(trace.moves)) == (assumption.law, assumption.steps)
-    steps = steps_of(assumption.build(), trace)
+    steps = replay_steps(assumption.build(), trace)
     assert trace.moves[-1].label in trace_report(scope_of(assumption), trace, "again", steps)
 
 

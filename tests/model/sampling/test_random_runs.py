@@ -10,11 +10,11 @@ import pytest
 
 from bench.random_runs import runs_without
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.ordered import RunStep, step_of
+from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
 from malachi_model.checker.model.sampling.campaign import Protocol
-from malachi_model.checker.model.sampling.rule_invariants import REPLACED, in_force
+from malachi_model.checker.model.sampling.rule_invariants import REPLACED, laws_in_force
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import (
     model_named,
@@ -80,9 +80,9 @@ def test_a_repair_replaces_only_invariants_that_there_are():
     replaced = {name for names in REPLACED.values() for name in names}
 
     assert REPLACED.keys() <= ALL
-    assert replaced == invariants_of_rules() - in_force(ALL)
-    assert in_force(frozenset()) == invariants_of_rules()
-    assert len(in_force(ALL)) > 3 * len(replaced)
+    assert replaced == invariants_of_rules() - laws_in_force(ALL)
+    assert laws_in_force(frozenset()) == invariants_of_rules()
+    assert len(laws_in_force(ALL)) > 3 * len(replaced)
 
 
 def test_a_step_is_read_as_it_is_written():
@@ -93,7 +93,7 @@ def test_a_step_is_read_as_it_is_written():
         line, some = draw.choice(lines), tuple(draw.sample(faults, draw.randrange(3)))
         step = RunStep(draw.randrange(1, 999), line, 1 if line else draw.randrange(1, 5), some)
 
-        assert step_of(str(step)) == step
+        assert parse_step(str(step)) == step
 
 
 def test_a_numbered_fault_hits_the_later_chance():
@@ -101,7 +101,7 @@ def test_a_numbered_fault_hits_the_later_chance():
 
     player = Protocol(ALL).new_player(1, Script())
     for each in steps:
-        player.play(step_of(each))
+        player.play(parse_step(each))
 
     assert [each.value for each in player.history.written] == [b"a0"]
 

@@ -376,7 +376,7 @@ def test_the_summary_says_how_much_was_judged(capsys, golden):
 
 @pytest.mark.parametrize(
     ("module", "name"),
-    [(producing, "_store"), (consuming, "read_copy")],
+    [(producing, "_deliver_batch"), (consuming, "read_copy")],
 )
 def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch, capsys, golden):
     monkeypatch.setattr(module, name, lambda *_: TIMEOUT)

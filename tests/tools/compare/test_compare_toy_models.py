@@ -116,7 +116,7 @@ def test_values_are_compared_by_the_fields_that_both_have():
     old = {value("Id", seq=1): value("Head", start=0, end=1)}
     new = {value("Id", seq=1): value("Head", end=2, start=0, epoch=5)}
 
-    assert values.places(old, new) == (("[Id(seq=1)].end", 1, 2),)
+    assert values.diff(old, new) == (("[Id(seq=1)].end", 1, 2),)
     assert [each.name for each in values.gaps] == ["Head.epoch"]
 
 
@@ -125,8 +125,8 @@ def test_values_are_compared_by_the_fields_that_both_have():
     [(value("Ok"), value("Eof")), (1, True), ((1,), (1, 2)), ({1}, {2}), ({}, {1: None}), (len, 0)],
 )
 def test_unlike_values_differ(old, new):
-    assert ValueComparer().places(old, new)
-    assert ValueComparer().places(new, old)
+    assert ValueComparer().diff(old, new)
+    assert ValueComparer().diff(new, old)
 
 
 RULE = '''MOST = 9
@@ -276,7 +276,7 @@ def test_differing_values_are_printed_in_words_and_a_subclass_by_the_fields_that
     new = {first: moved(("b1",), 1, 2), second: plain(("b1", "b2"), None)}
 
     assert [
-        (e.name, e.old, e.new) for e in value_diffs(ValueComparer().places(old, new, "listed"))
+        (e.name, e.old, e.new) for e in value_diffs(ValueComparer().diff(old, new, "listed"))
     ] == [
         ("listed[t.0.0].moves", "nothing", "2"),
         ("listed[t.0.1]", "nothing", "segment (replicas [b1, b2], length none)"),

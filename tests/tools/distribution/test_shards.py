@@ -139,7 +139,7 @@ def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
 
     for number in range(1, total + 1):
         one = SharedRun("json", GIVEN, None, None, has_records=True, shard=Shard(number, total))
-        for scope in one.share_of(scopes):
+        for scope in one.claim_share(scopes):
             dealt.update((scope.name, each) for each in one.split.get(scope.name, [None]))
         dealt.update(each.name for each in one.records())
 

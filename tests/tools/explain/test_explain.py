@@ -17,7 +17,7 @@ from malachi_model.checker.report.explanations import replacement_places, search
 from malachi_model.checker.report.sequence_diagrams import (
     diagram_of_trace,
     escape_mermaid,
-    sequence_diagram,
+    sequence_mermaid,
 )
 from malachi_model.checker.report.stories import DisplayedRun, FieldChange, markdown, plain_lines
 from malachi_model.checker.search.explore import search
@@ -266,7 +266,7 @@ def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
     moves = (Move("up", "the end; #1", {"x": 1}),)
     trace = replace(trace_of(diners()), initial={"x": 0}, moves=moves)
 
-    diagram = sequence_diagram(diagram_of_trace(model, trace), ["the end; #2"])
+    diagram = sequence_mermaid(diagram_of_trace(model, trace), ["the end; #2"])
 
     assert faults_of(diagram) == []
     assert escape_mermaid("end; #1\nEnd") == '"end"#59; #35;1 "End"'

@@ -28,13 +28,13 @@ from malachi_model.checker.tools.explorer.links import (
     MOST_STEPS,
     ExplorerError,
     Link,
-    packed,
+    pack,
     parse_link,
-    unpacked,
+    unpack,
     version,
 )
 from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, handle_request
 from malachi_model.checker.tools.explorer.snapshots import OTHERS, cluster_of
 from malachi_model.checker.tools.explorer.terminal import box_lines
 
@@ -45,7 +45,7 @@ END = MOST_STEPS
 
 
 def look(link, **asked):
-    return screen_for(ScreenRequest(str(link), **asked))
+    return handle_request(ScreenRequest(str(link), **asked))
 
 
 def after(link, *beginnings):
@@ -180,7 +180,7 @@ def test_a_difference_of_two_versions_opens_with_both_side_by_side(tmp_path):
 def test_a_case_that_expects_something_else_says_so_at_that_step():
     text = look(after("roll", "f1 opens").link, save=True).saved
 
-    screen = look(Link(case=packed(text.replace('counter" = 1', 'counter" = 7'))), at=1)
+    screen = look(Link(case=pack(text.replace('counter" = 1', 'counter" = 7'))), at=1)
 
     assert "f1 counter is 1, not 7" in screen.sides[0].notes[0]
     assert screen.noted == [1]
@@ -282,10 +282,10 @@ def test_a_link_of_another_version_is_explained(changed, golden):
     st.text(), st.text(), st.none() | st.integers(0, 99), st.lists(st.sampled_from(["a~1", "ä.1"]))
 )
 def test_a_link_reads_back_as_it_was_written(name, case, at, steps):
-    link = Link(name, at=at, steps=tuple(steps), case=packed(case))
+    link = Link(name, at=at, steps=tuple(steps), case=pack(case))
 
     assert parse_link(f"index.html#{link}&later=1") == link
-    assert unpacked(link.case) == case
+    assert unpack(link.case) == case
 
 
 @pytest.mark.slow

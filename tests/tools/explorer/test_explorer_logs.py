@@ -14,7 +14,7 @@ from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explorer.links import ExplorerError, Link, packed
+from malachi_model.checker.tools.explorer.links import ExplorerError, Link, pack
 from malachi_model.checker.tools.explorer.log_excerpts import EVENTS
 from malachi_model.checker.tools.explorer.screens import answer, link_with_file
 from tests.support.cluster_logs import departing, judged, thinned
@@ -136,7 +136,7 @@ def test_a_link_to_a_log_says_when_it_is_old_or_damaged():
     link = link_with_file("log", text_of(night()))
 
     assert "version 1234" in look(replace(link, version="1234")).notices[0]
-    for word in (link.log[:-9], packed("[1]"), packed('["","",[],0,"","","",[],[]]')):
+    for word in (link.log[:-9], pack("[1]"), pack('["","",[],0,"","","",[],[]]')):
         with pytest.raises(ExplorerError, match="damaged"):
             look(Link(log=word))
 
@@ -206,6 +206,6 @@ def test_an_answer_that_a_call_has_taken_is_no_longer_on_its_way():
     mode = "raft"
     """
 
-    pictures = [picture(look(Link(case=packed(case)), at=at)) for at in (5, 6)]
+    pictures = [picture(look(Link(case=pack(case)), at=at)) for at in (5, 6)]
 
     assert ["answer to batch" in each for each in pictures] == [True, False]

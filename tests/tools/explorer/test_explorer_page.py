@@ -226,7 +226,7 @@ def test_a_port_that_is_taken_is_one_line(server, capsys):
 def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     link = link_with_file("log", text_of(night()).replace("b1", "<i>b</i>"))
 
-    page.goto(server.address_of(str(link)), wait_until="commit")
+    page.goto(server.register_url(str(link)), wait_until="commit")
     page.click("text=It contradicts step 4")
 
     assert "<i>b</i> closes t.0.0 at 3" in text(page, "#now")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.mutants import exit_of, print_score
+from malachi_model.checker.commands.tools.mutants import exit_code_for, print_score
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutants import (
@@ -258,7 +258,7 @@ def test_a_survivor_that_is_not_listed_fails_a_run(golden) -> None:
     result = replace(RESULT, listed=())
 
     golden("mutants", result.problems())
-    assert exit_of(result) is Exit.BROKEN
+    assert exit_code_for(result) is Exit.BROKEN
 
 
 def test_a_listed_survivor_that_is_noticed_fails_a_run(golden) -> None:
@@ -278,7 +278,7 @@ def test_a_listed_survivor_that_changed_fails_a_run(golden) -> None:
 def test_a_run_of_tests_alone_fails_for_no_survivor() -> None:
     result = replace(RESULT, listed=(), is_whole=False)
 
-    assert exit_of(result) is Exit.OK
+    assert exit_code_for(result) is Exit.OK
 
 
 def test_a_run_that_did_not_come_to_all_is_unfinished() -> None:
@@ -287,12 +287,13 @@ def test_a_run_that_did_not_come_to_all_is_unfinished() -> None:
     result = replace(RESULT, found=known)
 
     assert result.untried == [KILLED]
-    assert exit_of(result) is Exit.UNFINISHED
+    assert exit_code_for(result) is Exit.UNFINISHED
 
 
 def test_nothing_chosen_is_nothing_selected() -> None:
     assert (
-        exit_of(MutantScore(MutantSets((), frozenset(), ()), {}, (), is_whole=True)) is Exit.NOTHING
+        exit_code_for(MutantScore(MutantSets((), frozenset(), ()), {}, (), is_whole=True))
+        is Exit.NOTHING
     )
 
 

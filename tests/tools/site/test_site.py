@@ -103,7 +103,7 @@ def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
     root, made = write(tmp_path / "project", SMALL), tmp_path / "site"
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(root)}
     book = Book(root, pages, {"Guides": {"docs/guides/a": "A"}})
-    monkeypatch.setattr("malachi_model.checker.tools.site.contents.contents", lambda *_: book)
+    monkeypatch.setattr("malachi_model.checker.tools.site.contents.assemble_book", lambda *_: book)
     monkeypatch.setattr(site, "all_explanations", tuple)
     monkeypatch.setattr(bundle, "pyodide_files", lambda: None)
 

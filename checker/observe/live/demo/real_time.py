@@ -168,7 +168,7 @@ class RunningCluster(Cluster):
                     if not request.left and not request.answer.done():
                         request.answer.set_result(request.error)
 
-    def count_copies(self) -> None:
+    def report_copy_counts(self) -> None:
         """Do not count record copies: that is slow, and only invariant checks need it."""
         self._has_lost = False
 
