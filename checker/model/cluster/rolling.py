@@ -113,15 +113,16 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
     cluster.report(facts.Swept(name, Millis(now - limit)))
     owed = cluster.front.rolling
     if left := {it for it, _ in old if it.range_id in owed and owed[it.range_id].segment_id < it}:
-        cluster.set_callers(unswept=cluster.callers.unswept | left)
+        cluster.set_callers(unswept=cluster.callers.unswept | {(cluster.name, it) for it in left})
 
 
 @message
 def sweep_again(cluster: Cluster) -> None:
-    """[ROL-13] Request the rolls that earlier sweeps have left to the next, and send the fences."""
-    listed, left = vnodes.merged(cluster.control).segments, sorted(cluster.callers.unswept)
-    cluster.set_callers(unswept=frozenset())
-    old = [(each, listed[each]) for each in left if each in listed]
+    """[ROL-13] Request the rolls that this frontend's sweeps have left, and send the fences."""
+    listed, unswept = vnodes.merged(cluster.control).segments, cluster.callers.unswept
+    own = {each for each in unswept if each[0] == cluster.name}
+    cluster.set_callers(unswept=unswept - own)
+    old = [(each, listed[each]) for _, each in sorted(own) if each in listed]
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
     send_fences(cluster)
 
@@ -261,7 +262,7 @@ def settle(cluster: Cluster) -> None:
     After that, no request may fail because of an earlier fault.
     """
     pass_time(cluster)
-    for task in (send_fences, refresh, *((sweep_again, refresh) * bool(cluster.callers.unswept))):
+    for task in (send_fences, *[sweep_again] * bool(cluster.callers.unswept), refresh):
         for name in cluster.setup.frontends:
             cluster.switch_to(name)
             cluster.then(task)

@@ -187,8 +187,8 @@ class Callers:
     """[REP-21] The recoveries whose answers are discarded, as they may be older than a doubt."""
     versions: Versions = Map()
     """[REP-22] The versions of the topics' names, which the control plane keeps."""
-    unswept: frozenset[SegmentId] = frozenset()
-    """[ROL-13] The old heads that a sweep left to the next one, as an earlier roll was owed."""
+    unswept: frozenset[tuple[str, SegmentId]] = frozenset()
+    """[ROL-13] By frontend, the heads left to its next sweep, as it owed an earlier roll."""
 
 
 @dataclass(frozen=True, slots=True)
