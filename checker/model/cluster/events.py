@@ -26,6 +26,7 @@ from malachi_model.checker.model.invariants.subjects import commands_in, is_unan
 from malachi_model.checker.model.promises.happenings import Applied, Copied
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import NO_QUORUM
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
@@ -254,6 +255,7 @@ class Traced(Cluster):
             self._delivered[id(sent)] = sent
             args |= {"records": sent.records, "base_offset": sent.base_offset}
             args |= {"reached": change.reached, "is_planned": is_first}
+            args |= {} if self._may_find_quorum(change, sent) else {"answer": NO_QUORUM}
             return OuterEvent("store_append", args, change.reply, self.name)
         if change.action == "fence" and log is not None:
             args |= {"start_offset": log.start} | (
@@ -262,3 +264,10 @@ class Traced(Cluster):
             return OuterEvent("store_fence", args, log.latch, self.name)
         call = "store_copy" if change.action == "copy" else "store_cut" if log else "store_drop"
         return OuterEvent(call, args | {"log": log, "view": self.front.view}, OK, self.name)
+
+    def _may_find_quorum(self, change: Copied, sent: Dispatch) -> bool:
+        """Return whether a primary and the unfenced followers that a batch may reach suffice."""
+        copies = self.copies(change.segment_id)
+        followers = change.reached if self.setup.is_joined else sent.replica_set[1:]
+        taking = [each for each in followers if not (each in copies and copies[each].fenced)]
+        return self.rules.is_quorum(1 + len(taking), sent.replica_set)

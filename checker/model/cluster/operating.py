@@ -31,6 +31,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal
+from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import (
     START,
     Broker,
@@ -214,8 +215,8 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
 def _move_lines(now: Situation) -> Lines:
     """Yield the lines that give a head other replicas, or a sealed segment another primary.
 
-    This command copies nothing, so no operator takes a replica from a sealed segment with it. The
-    callers of today's Malachi never move a head.
+    This command copies nothing, so no operator takes a replica from a sealed segment with it, or
+    makes a short copy the primary. The callers of today's Malachi never move a head.
     """
     for each, one in () if now.setup.is_today else now.heads:
         spare = [broker for broker in now.live if broker not in one.replica_set]
@@ -224,7 +225,8 @@ def _move_lines(now: Situation) -> Lines:
             yield f"F tries to move {segment_name(each)} to {replicas}"
         yield from now.either((), [f"F tries to move {segment_name(each)} to nobody"])
     for each, one in now.either((), now.sealed):
-        if others := " ".join(one.replica_set[:-1]):
+        others, edge = " ".join(one.replica_set[:-1]), edge_of(one) or 0
+        if others and (log := now.copies(each).get(one.replica_set[-1])) and log.end >= edge:
             yield f"F tries to move {segment_name(each)} to {one.replica_set[-1]} {others}"
 
 

@@ -251,7 +251,8 @@ def jump(cluster: Cluster, by: str) -> None:
 def _settle_lines(now: Situation) -> Lines:
     """Yield the line `things settle at once`, if no message is under way and no fault lasts."""
     around = now.around
-    if now.is_idle and not (around.down or around.isolated or around.damaged or around.skews):
+    lasting = around.down, around.isolated, around.damaged, around.skews, now.listed.migrating
+    if now.is_idle and not any(lasting):
         yield "things settle at once"
 
 

@@ -50,6 +50,7 @@ from malachi_model.spec.truth import (
     Known,
     Listing,
     Passage,
+    Passed,
     Replicas,
     Seen,
     Stored,
@@ -363,8 +364,26 @@ def _page_with_records(it: Subject) -> Passage:
     stream = it.before.records_between(
         event.before, it.range_id, as_cursor(asked), as_cursor(page.cursor)
     )
-    passed = ideal.passed(tuple(stream), asked, page.cursor)
-    return Passage(sources, asked, event.args["max"], page, passed)
+    known = tuple(stream)
+    held = {(each.source, each.record) for each in known}
+    if more := [one for one in _expired_on_page(it) if (one.source, one.record) not in held]:
+        known = tuple(sorted((*known, *more), key=lambda each: (each.source, each.offset)))
+    return Passage(sources, asked, event.args["max"], page, ideal.passed(known, asked, page.cursor))
+
+
+def _expired_on_page(it: Subject) -> Iterable[Passed]:
+    """Return the records that a page of a run got from copies of segments that have expired.
+
+    The run's history has only those of them that were acknowledged.
+    """
+    sources = sources_of(it.event.before, it.range_id)
+    return dict.fromkeys(
+        Passed(sources.index(segment_id.range_id), record, False, True, True)
+        for read in (effects_of(it.event, "read") if it.before.marks else ())
+        if (segment_id := read.asked[1]) in it.before.gone and segment_id.range_id in sources
+        for record in getattr(read.answer, "records", ())
+        if record in it.event.reply.records
+    )
 
 
 def _has_failed_read(it: Subject) -> bool:
