@@ -27,7 +27,7 @@ from malachi_model.checker.observe.logs.stamps import FIELDS, UNKNOWN_OPTIONS, S
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.spec.commands import Command, DeleteTopic
 from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
@@ -155,7 +155,10 @@ class FrontendLog:
                 event, KIND_OF[op], outcome, versions or self._last.latest_changes(before)
             )
             self._journal, self._is_memory_whole = None, False
-        self._last.remember(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
+        # A deleted topic takes its retired ranges along, which no stamp has to show.
+        is_deleting = DeleteTopic in map(type, seen.args.get("commands", ()))
+        is_new_view = op in INSTALLS or seen.brings_view or is_deleting
+        self._last.remember(call.after, event.place, is_new_view=is_new_view)
         if not CALLS[op].is_query:
             self._states = []
 

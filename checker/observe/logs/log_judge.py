@@ -33,7 +33,15 @@ from malachi_model.checker.observe.logs.views import Views
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
-from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, Unexpected
+from malachi_model.spec.replies import (
+    Appended,
+    Eof,
+    Failed,
+    Records,
+    Sealed,
+    Unexpected,
+    UnknownCommand,
+)
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
@@ -246,7 +254,9 @@ class EventLogJudge:
             if effect["kind"] != "command":
                 continue
             entry = [effect["request"], effect["reply"]]
-            if isinstance(log_format.command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
+            reply = log_format.command_reply_of(entry[1], "reply")
+            is_unrouted = isinstance(reply, UnknownCommand) and "index" not in effect  # [RNG-49]
+            if is_unrouted or isinstance(reply, Failed | Unexpected):
                 continue
             vnode, index = vnode_and_index(event.header, effect)
             version = self._logs[vnode].versions.get(index) if vnode in self._logs else None

@@ -86,6 +86,10 @@ class StoreJudge:
             if before is not None and event.name != "drop":
                 self._copies[segment_id] = before._replace(failed=before.failed | {event.name})
             return None
+        if before is not None and is_written_back(event, before, after):
+            self._copies[segment_id] = before
+            self._report.tally["stores", ""] += 1
+            return after
         if before is not None:
             self._check_change(event, before, after)
         is_same = before is not None and before[:3] == after[:3] and after.size is None
@@ -116,6 +120,12 @@ class StoreJudge:
                 event.place, "stores", found.clause, str(found), (before.place,), about
             )
             self._report.add_impossible(violation)
+
+
+def is_written_back(event: LogEvent, before: CopyState, after: CopyState) -> bool:
+    """[REP-20] Return whether a fenced copy gets a tail, which leaves its answers as they are."""
+    is_growing = event.name == "copy" and before.is_fenced and after.end > before.end
+    return is_growing and "write-back" in event.header.repairs
 
 
 def store_mismatch(
