@@ -10,6 +10,8 @@ from pathlib import Path
 from random import Random
 
 from malachi_model.checker.model.calls.terms import to_json_line
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.sampling.drawing import Dice
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.logs.lines import events_from_lines
@@ -21,13 +23,11 @@ from malachi_model.checker.observe.logs.segment_facts import (
     permanent_losses,
     provisional_losses,
 )
-from malachi_model.checker.observe.simulation.actions import Actions
 from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.event_log import Unlogged, event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS, LocalMember
 from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneEntry, StoreStep
 from malachi_model.checker.observe.simulation.schedule import (
-    Dice,
     SeedSettings,
     Shape,
     draw_actions,
@@ -38,7 +38,6 @@ from malachi_model.checker.observe.simulation.seeded_run import (
     create_topics,
     open_frontends,
     play,
-    start_action,
 )
 from malachi_model.reference import store
 from malachi_model.spec.commands import (
@@ -60,9 +59,9 @@ def run_of(seed, faulty=None, **shape):
 
 
 def departing(faulty, **shape):
-    """Return the first run in which a defective broker has a mismatch."""
+    """Return the first run with a whole log in which a defective broker has a mismatch."""
     runs = (run_of(seed, faulty, **shape) for seed in range(100))
-    return next(each for each in runs if each.departure)
+    return next(each for each in runs if each.departure and each.steps_until_move is None)
 
 
 def stored(name):
@@ -265,19 +264,18 @@ def endless_log(segments):
         cluster.apply(SealSegment(one, 1, 42, 0))
     open_frontends(cluster)
     cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow
-    actions = Actions(cluster)
     yield next(event_log_lines(cluster.run))
-    yield from numbered(each for seed in count() for each in go_on(actions, seed, segments))
+    yield from numbered(each for seed in count() for each in go_on(cluster, seed, segments))
 
 
-def go_on(actions, seed, segments):
+def go_on(cluster, seed, segments):
     """The events of some more actions, of which the cluster then keeps nothing."""
-    cluster, run = actions.cluster, actions.cluster.run
+    run = cluster.run
     for action in draw_actions(Dice(seed), run.schedule.shape, 40, cluster.time):
-        if action.name not in {"split", "merge", "history"}:
+        if action.name == "consume" or ACTS[action.name].kind not in {"reshape", "read"}:
             cluster.advance(action.at)
-            start_action(actions, action)
-    for one in sorted(actions.listed.segments)[:-segments]:
+            cluster.begin(action)
+    for one in sorted(cluster.situation().listed.segments)[:-segments]:
         cluster.apply(DeleteSegment(one))
         cluster.remove(one, sorted(cluster.copies(one)))
     cluster.flush_changes(is_in_call=False)

@@ -472,9 +472,13 @@ def play_on_workers(
 
 
 def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
-    """Write JSON lines to a file, if a path is given."""
+    """Write a log or a history to a file, if a path is given; warn if it has no footer."""
     if path is not None:
-        output.write_file(path, b"".join(map(to_json_line, lines)).decode())
+        written = list(lines)
+        output.write_file(path, b"".join(map(to_json_line, written)).decode())
+        if "footer" not in written[-1]:
+            said = f"{path} ends early, where a topic moves or is deleted"
+            complain(f"{said}: for a whole run, give --faults without migrate and delete")
 
 
 def build_report(

@@ -6,12 +6,14 @@ from itertools import chain, combinations
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act
 from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
-from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings, Wipe
+from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings, Wipe, record_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker, Position, SegmentId
+from malachi_model.spec.vocabulary import Broker, Range, SegmentId
+
+KEYS = "0123456789_-"
 
 
 @act("service is due", "")
@@ -101,19 +103,24 @@ class Service:
             yield "service is due"
 
 
-def audit_lines(now: Situation) -> Lines:
-    """Yield the script lines that end a run: faults stop, and clients must be served."""
+def audit_lines(now: Situation, pages: str = "") -> Lines:
+    """Yield the script lines that end a run: faults stop, and clients must be served.
+
+    `pages` holds the words for the size of the consumers' pages, such as ` in pages of 16`.
+    """
     names, listed = now.setup.frontends, now.listed
     first, last = names[0], names[-1]
     topics = sorted({TOPIC, *now.topics})
     creation = [] if TOPIC in now.topics else [f"{first} creates t"]
     wipes = [it for each, it in now.wipes.items() if creation and each.range_id.topic == TOPIC]
     service = Service(now.setup, now.control, now.around, wipes)
-    keys = {each: [it.key_start for at, it in now.active if at.topic == each] for each in topics}
+    keys = {it: [_key_in(now, one) for at, one in now.active if at.topic == it] for it in topics}
     if creation:
-        keys[TOPIC] = [Position(0)]
-    reads = [f"a new consumer reads{topic_suffix(each, '')} through F" for each in topics]
-    goes_on = [f"the consumer reads{topic_suffix(each, 'in')} through {last}" for each in topics]
+        keys[TOPIC] = ["0"]
+    reads = [f"a new consumer reads{topic_suffix(each, '')}{pages} through F" for each in topics]
+    goes_on = [
+        f"the consumer reads{pages}{topic_suffix(each, 'in')} through {last}" for each in topics
+    ]
     asked = [*now.by_each_frontend(["F is asked"] if listed.committed else ())]
     yield from asked
     yield from _fault_ending_lines(now) if now.is_wide else ()
@@ -122,7 +129,8 @@ def audit_lines(now: Situation) -> Lines:
     yield from (*creation, "things settle", "service is due") if wipes else ()
     yield from (*now.by_each_frontend(reads), *goes_on)
     yield from service.lines_before_writes()
-    for name, letter in zip(names, "xyz", strict=False):
+    for number, name in enumerate(names):
+        letter = "xyz"[number % 3] + "w" * (number // 3)
         yield from [f"{name} refreshes"] if name != first else ()
         for at, topic in enumerate(topics, 1):
             if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
@@ -150,6 +158,13 @@ def _retention_queries(now: Situation) -> Lines:
     limits = {total + more for total in sorted(totals.values())[-2:] for more in (0, 1)}
     first = now.setup.frontends[0]
     yield from (f"{first} finds what is more than {each} records" for each in sorted(limits))
+
+
+def _key_in(now: Situation, block: Range) -> str:
+    """Return the first key of a record's name that a range owns; `0` if it owns none."""
+    position = now.setup.options.position_fun
+    places = {key: position(record_named(f"a{key}").key, block.keyspace_size) for key in KEYS}
+    return next((key for key, at in places.items() if block.key_start <= at < block.key_end), "0")
 
 
 def _fault_ending_lines(now: Situation) -> Lines:

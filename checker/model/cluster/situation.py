@@ -135,7 +135,10 @@ class Situation:
 
     def new_records(self, keys: str) -> str:
         """Return an unused record name for each character of `keys`, as in `baa0 bab3`."""
-        prefix = "".join(ascii_lowercase[at] for at in divmod(sum(self.used.records), 23))[::-1]
+        number, prefix = sum(self.used.records), ""
+        while number or not prefix[1:]:
+            number, digit = divmod(number, 23)
+            prefix += ascii_lowercase[digit]
         return " ".join(
             f"{prefix}{at}{key}" for at, key in zip(ascii_lowercase, keys, strict=False)
         )

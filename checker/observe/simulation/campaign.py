@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.sampling.drawing import Dice
 from malachi_model.checker.observe.simulation.client_history import Clients
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember, Member
@@ -23,7 +24,6 @@ from malachi_model.checker.observe.simulation.monitor import check_invariants
 from malachi_model.checker.observe.simulation.run_types import ClientHarm, RequestOutcome, SeedRun
 from malachi_model.checker.observe.simulation.schedule import (
     SEED,
-    Dice,
     Schedule,
     Shape,
     jittered,
@@ -265,7 +265,7 @@ class Campaign:
             elif is_steered and turn >= WARM and turn % 2 and corpus:
                 parent = max(corpus, key=lambda each: each.worth)
                 parent.worth /= 2
-                kept = parent.departs or 33 + Dice(turn).below(50)
+                kept = parent.departs or Dice(turn).pick(range(33, 83))
                 self.seed = f"{parent.seed}.{turn}{kept:02}"
             else:
                 fresh += 1

@@ -46,6 +46,8 @@ class Clients:
     def __init__(self, run: SeedRun) -> None:
         self.history: list[dict[str, Any]] = []
         """The events of the client history, in the format malachi-history/1."""
+        self.events_until_deletion: int | None = None
+        """The length of `history` when a topic was first deleted, if one was."""
         self.served: dict[tuple[int, str], RequestOutcome] = {}
         """The outcome of each client request.
 
@@ -89,6 +91,8 @@ class Clients:
                     self._log_outcome("the request" if what == "it" else what, outcome, not error)
                 case facts.Set() | facts.Shown():
                     self._add_positions(fact)
+                case facts.TopicDeleted() if self.events_until_deletion is None:
+                    self.events_until_deletion = len(self.history)
                 case _:
                     pass
 

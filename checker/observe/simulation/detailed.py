@@ -144,7 +144,7 @@ class DetailedSimulation(Simulation):
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
         vnode = None if topic is None else vnodes.route(applied.after, topic)
         if vnode is not None:
-            self.indexes[vnode] += 1
+            self.indexes[vnode] = self.indexes.get(vnode, 0) + 1
             entry = (self.indexes[vnode], command, applied.reply, applied.caller)
             self.run.steps.append(run_types.PlaneEntry(self.time, vnode, *entry))
 
@@ -152,7 +152,8 @@ class DetailedSimulation(Simulation):
         """Return the steps that a store logs when its copy of a segment changes.
 
         Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
-        had of the segment, so a drop comes first.
+        had of the segment, so a drop comes first. [REP-20] A tail that was written back beyond the
+        latch follows the fence.
         """
         action, log, sent = change.action, change.log, change.dispatch
         step = StoreStep(self.time, change.broker, action, change.segment_id, log, change.reply)
@@ -162,4 +163,7 @@ class DetailedSimulation(Simulation):
         is_closed = action != "fence" and log is not None and log.fenced
         is_replaced = action == "copy" and change.before is not None
         dropped = [step._replace(name="drop", log=None)] if is_replaced else []
-        return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]
+        fenced = [step._replace(name="fence")] if is_closed else []
+        if action == "copy" and log is not None and log.latch and log.latch.end < log.end:
+            return [*dropped, *fenced, step]
+        return [*dropped, step, *fenced]

@@ -23,7 +23,7 @@ from malachi_model.checker.observe.simulation.run_types import CallRecord, Plane
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import InsufficientDomains
+from malachi_model.spec.replies import InsufficientDomains, Refusal
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
 
@@ -53,7 +53,8 @@ def event_log_lines(
 ) -> Iterator[Line]:
     """Yield the lines of a run's event log: header, events of the given kinds, and footer.
 
-    Each node's clock is off by up to `skew`, and the lines are ordered by these skewed times.
+    Each node's clock is off by up to `skew`, and the lines are ordered by these skewed times. The
+    format has one fixed ring, so the log ends without a footer where a new vnode joins.
     """
     names, hashing = {name for kind in kinds for name in KINDS[kind]}, run.blank.options
     yield {
@@ -69,7 +70,7 @@ def event_log_lines(
     }
     timed = [
         (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
-        for step in run.steps
+        for step in run.steps[: run.steps_until_move]
         for name, node in (event_name_and_node(step),)
         if name in names or name in COUNTED
     ]
@@ -89,7 +90,8 @@ def event_log_lines(
             event |= stamp_fields(step, event) | options.get(id(step), {}) | unlogged.field(life)
         is_own = hashing.position_fun is not BLANK.options.position_fun
         yield with_hashes(event, hashing.position_fun) if is_own else event
-    yield {"footer": {"events": numbers.total()}}
+    if run.steps_until_move is None:
+        yield {"footer": {"events": numbers.total()}}
 
 
 def placement_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
@@ -102,7 +104,7 @@ def placement_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
         held = given.get(step.node)
         if step.op == "open":
             given[step.node] = dict(step.args)
-        elif held and step.op == "set_brokers":
+        elif held and step.op == "set_brokers" and not isinstance(step.reply, Refusal):
             held["brokers"] = step.args["brokers"]
         elif held and step.op == "set_broker_attributes":
             held["broker_attributes"] = step.args["attributes"]
@@ -154,7 +156,8 @@ def fields_of_call(step: CallRecord) -> Line:
         found["index"] = step.read.indexes
     if step.effects or CALLS[step.op].effects:
         found["effects"] = [encode_effect(each) for each in step.effects]
-    if "policy" in CALLS[step.op].effects and step.before and step.effects:
+    is_placing = step.effects or isinstance(step.reply, InsufficientDomains)
+    if "policy" in CALLS[step.op].effects and step.before and is_placing:
         views = [step.before.view, *(each.view for each in step.effects if each.view)]
         found["effects"] += [
             {"kind": "policy", "request": each, "reply": POLICY.encode(POLICIES.get(each))}

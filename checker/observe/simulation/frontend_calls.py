@@ -30,7 +30,7 @@ from malachi_model.checker.support.differences import differences
 from malachi_model.reference import commanding, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Sealed
 from malachi_model.spec.values import replace
@@ -93,10 +93,7 @@ class SimulatedFrontend:
         read.
         """
         member, run, log = self.member, host.run, None
-        if op not in member.ops:
-            said = f"{member.name} does not have {op}: actions that need it were left out"
-            run.unjudged.add(said)
-            raise AbortedError
+        self._abort_if_unsupported(run, op, args)
         if "view" in args and member.takes_logs:
             args, log = args_and_view_log(args, read, host.world)
         if front is not self.given and self.shown is self.given is not None:
@@ -136,6 +133,15 @@ class SimulatedFrontend:
             raise self._record_crash(run, op, made.reply)
         self.given = self._frontend_after(host, op, front, args, made)
         return self.given, made.reply
+
+    def _abort_if_unsupported(self, run: run_types.SeedRun, op: str, args: Arguments) -> None:
+        """Raise AbortedError if the implementation lacks a call, or cannot be sent its command."""
+        if op not in self.member.ops:
+            said = f"{self.member.name} does not have {op}: actions that need it were left out"
+            run.unjudged.add(said)
+            raise AbortedError
+        if not self.member.is_local and OtherCommand in map(type, args.get("commands", ())):
+            raise AbortedError  # the wire protocol has no unknown command
 
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Callbacks, read: PlaneSnapshot | None

@@ -47,6 +47,9 @@ def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
 def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientHarm]:
     """Yield each invariant that a run breaks, in the order of its events.
 
+    A breach belongs to the holes of the findings that explain it. If none does, it belongs to the
+    holes that the same step has triggered.
+
     Only the calls of the frontends in `references` are judged. Another implementation may keep
     another state, and use the freedoms of the specification: `frontend_calls.py` judges its calls.
     """
@@ -61,6 +64,9 @@ def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientH
                 name, who = invariant.__name__, event.frontend or "somebody"
                 known = f" This is {' and '.join(findings)}." if findings else ""
                 text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"
-                holes = tuple(each.name for each in CAUSES if each.variants.keys() & findings)
+                at_once = () if findings else run.triggered.get(number - 1, ())
+                holes = tuple(
+                    it.name for it in CAUSES if it.name in at_once or it.variants.keys() & findings
+                )
                 yield ClientHarm(name, clause_cited(invariant), text + known, name, holes)
             before = after

@@ -160,6 +160,10 @@ class SeedRun:
     """The run's events, in the form in which the invariants are checked on them."""
     events_until_departure: int = 0
     """The number of events up to and including the one with the mismatch."""
+    steps_until_move: int | None = None
+    """The number of steps before a new vnode joined the ring, if one did."""
+    triggered: dict[int, set[str]] = field(default_factory=dict)
+    """By an event's index, the known holes that its step has triggered, if there are any."""
     seen: list[ClientFacts] = field(default_factory=list)
     """What clients saw at each step; `Clients` builds a client history from it."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)

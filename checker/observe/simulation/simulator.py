@@ -1,6 +1,7 @@
 """Runs the cluster in simulated time, with random message delays and random faults."""
 
 import heapq
+import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -14,10 +15,12 @@ from malachi_model.checker.model.calls.events import Callbacks, run_call
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.cluster import producing
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.events import Traced
 from malachi_model.checker.model.cluster.monitors import Monitors
 from malachi_model.checker.model.cluster.scripts import parse_task
-from malachi_model.checker.model.cluster.settings import UNRELIABLE
+from malachi_model.checker.model.cluster.settings import RING, UNRELIABLE
+from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.state import (
     OTHER,
     POLICIES,
@@ -25,24 +28,31 @@ from malachi_model.checker.model.cluster.state import (
     Setup,
     Task,
     racks_named,
+    segment_name,
 )
 from malachi_model.checker.model.cluster.stepping import configuration_of, initial_parts
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS, repair_verdicts
-from malachi_model.checker.model.promises.facts import Checked, Consuming, Fact
+from malachi_model.checker.model.promises.facts import Checked, Consuming, Fact, HoleOpened
+from malachi_model.checker.model.promises.happenings import Applied
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
+from malachi_model.checker.model.sampling.drawing import Dice
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
-from malachi_model.checker.observe.simulation.schedule import Dice, Schedule
+from malachi_model.checker.observe.simulation.schedule import Action, Schedule
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import EndMigration
 from malachi_model.spec.premises import clause_cited, in_words
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
+from malachi_model.spec.vocabulary import ByteSize, Millis
 
 WINDOW = Millis(60)
 """How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
@@ -56,7 +66,11 @@ FEW = 200
 
 See `is_check_due`.
 """
+RANGES = 24
+"""No range is split or merged once the control plane lists this many."""
 RACKS = "a b c a"
+LEFT_OUT = re.compile("pages of 0|are nobody|to nobody")
+"""Matches the lines that have an undocumented argument, or leave a segment without replicas."""
 CHANCES: Mapping[str, tuple[str, float]] = {
     **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
     "followers": ("lose", 0.6),
@@ -87,9 +101,6 @@ KINDS: Mapping[str, str] = {
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
 KNOWN = Tolerance(tuple((each.name, each.breaks) for each in CAUSES))
 """All known holes of the protocol."""
-HOLES = frozenset(each.name for each in CAUSES)
-SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
-"""The actions that get their own line in the printed run. Others appear only as their calls."""
 
 
 class QueueEntry(NamedTuple):
@@ -98,17 +109,21 @@ class QueueEntry(NamedTuple):
     time: int
     number: int
     what: Task | Callable[[], object]
+    action: Action | None
+    """The action whose faults may hit the task; None if no fault may."""
     dice: Dice
-    action: int
-    """The seed of the scheduled action that this task belongs to; 0 if there is none."""
+
+
+def is_shown(name: str) -> bool:
+    """Return whether an act gets a line in the printed run. Others appear only as their calls."""
+    return name in {"jump", "hold_topic", "move_topic"} or ACTS[name].kind in {"stop", "restart"}
 
 
 def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     """Return the cluster setup for a schedule, with the hash and rank functions of `blank`."""
     settings, shape = schedule.settings, schedule.shape
-    topics, position = (TOPIC, OTHER)[: settings.topics], BLANK.options.position_fun
-    ring = [(VnodeId(f"v{at}"), position(each.encode(), 1 << 32)) for at, each in enumerate(topics)]
-    is_sharded = len(topics) > 1 and blank.options.position_fun is position
+    topics = (TOPIC, OTHER)[: settings.topics]
+    is_sharded = len(topics) > 1 and blank.options.position_fun is BLANK.options.position_fun
     options = replace(
         blank.options,
         brokers=BROKERS,
@@ -122,7 +137,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     return Setup(
         frontends=tuple(f"f{number}" for number in range(1, shape.frontends + 1)),
         options=options,
-        ring=tuple(ring) if is_sharded else ((vnodes.DEFAULT_VNODE, 0),),
+        ring=RING if is_sharded else ((vnodes.DEFAULT_VNODE, 0),),
         unreliable=frozenset(UNRELIABLE) & CHANCES.keys(),
         topics=topics,
         window=WINDOW,
@@ -158,11 +173,12 @@ class Simulation(Traced):
         self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
         self.control = self.run.begun.authority
         self.time = 0
-        self.is_ending = False
-        """Whether the last action has begun, after which a stopped broker stays down."""
         self.is_final = False
         """Whether the run is in its final phase, after all faults and writes."""
+        self._action: Action | None = None
         self._dice, self._coverage = Dice(0), coverage
+        """The dice of the action that the current step belongs to."""
+        self._used = Used((0,) * len(setup.frontends))
         self._queue: list[QueueEntry] = []
         self._numbers, self._timers = count(), set[str]()
         self._waited: Counter[str] = Counter()
@@ -173,72 +189,123 @@ class Simulation(Traced):
         self.run.events = self.events
         self.rules, self._queue = REFERENCE, []
 
-    # Time
+    # Acts
 
-    def schedule(
-        self, delay: int, what: Task | Callable[[], object], dice: Dice, action: int = 0
-    ) -> None:
-        """Schedule a task or a function to run after `delay` milliseconds."""
-        heapq.heappush(
-            self._queue, QueueEntry(self.time + delay, next(self._numbers), what, dice, action)
-        )
+    def situation(self) -> Situation:
+        """Return the present state, for the acts to offer their lines in."""
+        seen = self.control, self.disks, self.surroundings, self._used
+        is_idle, wipes = not self._queue, self.callers.wipes
+        return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
 
-    def advance(self, until: int | None = None) -> None:
-        """Run the queued tasks that are due up to the time `until`; all of them if it is None."""
-        while self._queue and (until is None or self._queue[0].time <= until):
-            self.time, _, what, dice, action = heapq.heappop(self._queue)
-            if isinstance(what, Task):
-                self.step(what, dice, action)
-            else:
-                what()
-        self.time = max(self.time, until or 0)
+    def begin(self, action: Action) -> None:
+        """Begin one of the lines that an action's act offers now, if there is any."""
+        self._dice, now = Dice(action.seed), self.situation()
+        offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
+        is_defensive = action.name == "move_segment" and self.run.schedule.shape.is_defensive
+        if is_defensive and self._dice.flip(0.5):
+            self._show_no_replicas(action.frontend, now)
+        elif lines := [each for each in offered if not LEFT_OUT.search(each)]:
+            line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
+            task = parse_task(line, is_whole=False)
+            self._used = self._used.after(task, self.setup.frontends)
+            self.step(task, action)
+
+    def _show_no_replicas(self, frontend: int, now: Situation) -> None:
+        """Refresh a frontend while a segment has no replicas, and give the same replicas back.
+
+        No real operator does that. The segment's copies are whole, so none is named too early.
+        """
+        name, other = self.setup.frontends[frontend], self.setup.frontends[frontend - 1]
+        whole = [
+            (f"{other} tries to move {segment_name(each)} to", " ".join(one.replica_set))
+            for each, one in (*now.sealed, *now.heads)
+            for ends in [{broker: log.end for broker, log in now.copies(each).items()}]
+            if min((ends.get(it, 0) for it in one.replica_set), default=-1) >= (edge_of(one) or 0)
+        ]
+        for move, replicas in [self._dice.pick(whole)] if whole else ():
+            self.run_lines(f"{move} nobody", f"{name} refreshes", f"{move} {replicas}")
+
+    def _may_begin(self, name: str, now: Situation) -> bool:
+        """Return False for an act that the frontends cannot follow, or that slows a long run."""
+        kind = ACTS[name].kind
+        if name == "move_topic":  # a frontend with its own hash would look for it elsewhere
+            return self.setup.options.position_fun is BLANK.options.position_fun
+        if kind == "reshape":
+            return len(now.listed.ranges) < RANGES
+        return name == "consume" or kind not in {"read", "heal"} or self.is_check_due(kind)
 
     def run_lines(self, *lines: str) -> None:
         """Run script lines without faults, delivering each one's messages before the next."""
         for line in lines:
-            self.step(parse_task(line, is_whole=True), Dice(0))
+            self.step(parse_task(line, is_whole=True))
 
-    def step(self, task: Task, dice: Dice, action: int = 0) -> None:
+    # Time
+
+    def schedule(
+        self, delay: int, what: Task | Callable[[], object], action: Action | None = None
+    ) -> None:
+        """Schedule a task of an action, or a function, to run after `delay` milliseconds."""
+        entry = QueueEntry(self.time + delay, next(self._numbers), what, action, self._dice)
+        heapq.heappush(self._queue, entry)
+
+    def advance(self, until: int | None = None) -> None:
+        """Run the queued tasks that are due up to the time `until`; all of them if it is None."""
+        while self._queue and (until is None or self._queue[0].time <= until):
+            due, _, what, action, self._dice = heapq.heappop(self._queue)
+            self.time = max(self.time, due)  # an act may have let time pass
+            if isinstance(what, Task):
+                self.step(what, action)
+            else:
+                what()
+        self.time = max(self.time, until or 0)
+
+    def step(self, task: Task, action: Action | None = None) -> None:
         """Run one task, check what clients saw during it, and schedule its messages."""
-        self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
+        self._action, self.has_failed, self.possible = action, False, []
+        before, earlier = self.control, len(self.events)
         if self.time != self.surroundings.now:
             self.set_surroundings(now=Millis(self.time))
-        if task.name in SHOWN:
+        if task.name in ACTS and task.words and is_shown(task.name):
             self.note(task.words)
-        pending = [task]
-        while pending:
-            self.following = []
-            self.perform(pending.pop())
-            pending += self.following[::-1] if task.is_whole else ()
+        self.events_of_task(task, None)
+        if self.control.ring != before.ring:
+            self._record_move(before)
         self.end_step()
         self.time = self.surroundings.now
         for each in () if task.is_whole else self.following:
-            own = dice.fork()
-            self.schedule(self._draw_delay(own), each, own, action)
+            self.schedule(self._draw_delay(), each, action)
         for each in self.late:
-            self.schedule(1 + dice.below(200), each, Dice(0))
+            self.schedule(self._dice.pick(range(1, 201)), each)
         self.late = []
         if self.callers.held:
             self._set_timers()
-        self.judge(task.words, action, is_wrong=task.is_wrong)
+        if holes := {each.name for each in self.facts if type(each) is HoleOpened}:
+            self.run.triggered |= dict.fromkeys(range(earlier, len(self.events)), holes)
+        self.judge(task.words, action.seed if action else 0, is_wrong=task.is_wrong)
 
-    def _draw_delay(self, dice: Dice) -> int:
+    def _record_move(self, before: View) -> None:
+        """Record the end of the migration of each topic that a new vnode has taken over."""
+        self.run.steps_until_move = len(self.run.steps)
+        (new,) = {*self.control.vnodes} - {*before.vnodes}
+        for topic in sorted(self.control.vnodes[new].topics):
+            self.adopt_applied(Applied(EndMigration(topic), Ok(), "", before, self.control))
+
+    def _draw_delay(self) -> int:
         """Draw a message's delay in milliseconds; a long one is recorded as a disturbance."""
-        short, long = dice.below(6), dice.below(250)
-        if not dice.hits("delay", 2):
-            return 1 + short
+        if not self._is_hit("delay", 2):
+            return self._dice.pick(range(1, 7))
         self.report_disruption()
-        return 1 + long
+        return self._dice.pick(range(1, 251))
 
     def _set_timers(self, rung: int = 0) -> None:
         """[ROL-42] Set a retry timer for each frontend with held produces; `rung` counts tries."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
-            self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1), Dice(0))
+            self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1))
 
     def _fire_timer(self, name: str, rung: int) -> None:
         """Retry a frontend's held produces; set timers again if try `rung` is below `RINGS`."""
-        self.step(Task(producing.release.__name__, name, ()), Dice(0))
+        self.step(Task(producing.release.__name__, name, ()))
         self._timers.remove(name)
         if rung < RINGS:
             self._set_timers(rung)
@@ -279,9 +346,14 @@ class Simulation(Traced):
 
     # Faults
 
+    def _is_hit(self, fault: str, times: float) -> bool:
+        """Draw at `times` the fault rate; return True on a hit that the step's action allows."""
+        is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
+        return is_hit and self._action is not None and fault in self._action.faults
+
     def injects_fault(self, kind: str, phrase: str) -> bool:
         """Decide at random whether a fault happens; if so, add it to the run's description."""
-        if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
+        if self.is_whole or kind not in CHANCES or not self._is_hit(*CHANCES[kind]):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
             return False
@@ -326,10 +398,7 @@ class Simulation(Traced):
             ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
         )
         observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
-        triggered = self.history.holes
         observer.process_facts(facts)
-        if self.history.holes is not triggered:  # a hole need not be detected twice
-            self.setup = replace(self.setup, holes=HOLES - self.history.holes)
         answers, phrases = observer.answers, observer.phrases
         for name in sorted(repair_verdicts(facts)[0]):
             self._add_repair_violation(name, ": ".join(filter(None, (words, "; ".join(phrases)))))

@@ -23,10 +23,9 @@ from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster import consuming, producing
-from malachi_model.checker.model.cluster.cluster import TIMEOUT
+from malachi_model.checker.model.cluster.cluster import ACTS, TIMEOUT
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.observe.simulation import simulator
-from malachi_model.checker.observe.simulation.actions import ACTIONS
 from malachi_model.checker.observe.simulation.campaign import (
     SERVICE,
     Campaign,
@@ -35,11 +34,22 @@ from malachi_model.checker.observe.simulation.campaign import (
     harm_kinds,
 )
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
+from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.monitor import check_invariants, violations_in
-from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Shape, schedule_of
-from malachi_model.checker.observe.simulation.seeded_run import client_history_lines, play
+from malachi_model.checker.observe.simulation.schedule import (
+    OF_ACTS,
+    SeedSettings,
+    Shape,
+    schedule_of,
+)
+from malachi_model.checker.observe.simulation.seeded_run import (
+    client_history_lines,
+    create_topics,
+    open_frontends,
+    play,
+)
 from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
@@ -64,8 +74,63 @@ def hole_in(report, kind):
     return hole
 
 
-def test_every_action_has_its_function():
-    assert ACTIONS.keys() == {*WORK, *OF_NODES}
+def scripted(*lines, replicas=3):
+    """Return the run of these script lines, with its invariants checked."""
+    schedule = schedule_of("1", Shape(actions=0))
+    schedule = replace(schedule, settings=SeedSettings(1, replicas, 2000, False, 0))
+    cluster = DetailedSimulation(schedule, [LocalMember()] * 3)
+    create_topics(cluster)
+    open_frontends(cluster)
+    cluster.run_lines(*lines)
+    cluster.close_down()
+    check_invariants(cluster.run, [LocalMember()] * 3)
+    return cluster.run
+
+
+@pytest.mark.slow
+def test_seeds_begin_every_declared_act(monkeypatch):
+    missing, step = {name for name, act in ACTS.items() if act.kind}, simulator.Simulation.step
+
+    def noting(cluster, task, action=None):
+        missing.discard(action and task.name == action.name and task.name)
+        step(cluster, task, action)
+
+    monkeypatch.setattr(simulator.Simulation, "step", noting)
+    for schedule in (schedule_of(str(seed), Shape()) for seed in range(300)):
+        if any(each.name in missing for each in schedule.actions):
+            play(schedule, [LocalMember()] * 3, needs_steps=False)
+
+    assert missing == set()
+
+
+def test_each_fault_switches_its_own_acts_on():
+    def drawn(*faults):
+        schedules = (schedule_of(str(seed), Shape(faults=faults)) for seed in range(40))
+        return {each.name for schedule in schedules for each in schedule.actions}
+
+    calm = drawn()
+
+    assert OF_ACTS.keys() <= {*ACTS, *(act.kind for act in ACTS.values())}
+    assert OF_ACTS.keys().isdisjoint({*calm, *(ACTS[each].kind for each in calm)})
+    assert drawn("delete") - calm == {"end_topic", "create_again"}
+
+
+@pytest.mark.parametrize(
+    ("line", "lines_of"),
+    [("t moves to a new vnode", event_log_lines), ("f1 deletes t", client_history_lines)],
+)
+def test_a_file_ends_without_a_footer_where_its_format_cannot_follow(line, lines_of):
+    first, again = "f1 produces a0 and waits", ("f1 creates t", "f1 produces b0 and waits")
+    *whole, footer = lines_of(scripted(first))
+
+    assert "footer" in footer
+    assert [*lines_of(scripted(first, line, *again))] == whole
+
+
+def test_the_log_of_a_deleted_topic_with_a_retired_range_has_no_impossible_event():
+    lines = ("f1 produces a0", "f1 splits r0", "f1 deletes t and creates it again")
+
+    assert judged(event_log_lines(scripted(*lines))).impossible == []
 
 
 @pytest.mark.slow
@@ -161,27 +226,67 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
     assert hole["story"]
 
 
-@pytest.mark.slow
+HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
+
+
 @pytest.mark.parametrize(
-    ("seed", "invariant", "finding", "cause"),
+    ("lines", "invariant", "finding", "hole"),
     [
-        (4, "a_group_resumes_where_it_committed", "F78", "stale-replay"),
-        (139, "a_group_resumes_where_it_committed", "F79", "partial-view"),
-        (105, "a_page_with_room_has_read_to_the_known_end", "F14", "missing-copy"),
+        (
+            "f2 splits r0; f1 commits r1 at 0.1 for g",
+            *("a_group_resumes_where_it_committed", "F78", "stale-replay"),
+        ),
+        (
+            f"{HELD}; f1 commits r0 at 0.1 for g",
+            *("a_group_resumes_where_it_committed", "F79", "partial-view"),
+        ),
+        (
+            (
+                "f1 produces a0; f1 rolls; f1 produces b0; f2 refreshes; f2 drops r0.s0; "
+                "a new consumer reads through f1"
+            ),
+            *("a_page_with_room_has_read_to_the_known_end", "F14", "missing-copy"),
+        ),
+        (
+            f"f1 produces a0; {HELD}; f1 tries to move r0.s0 to b3 b4 b2",
+            *("the_next_batch_goes_to_the_replicas_on_record", "", "partial-view"),
+        ),
     ],
+    ids=["F78", "F79", "F14", "by the hole of its step"],
 )
-def test_a_broken_invariant_is_attributed_to_its_hole(capsys, seed, invariant, finding, cause):
-    _, report = reported(capsys, "--seed", seed)
+def test_a_broken_invariant_is_attributed_to_its_hole(lines, invariant, finding, hole):
+    found = next(violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"]))
 
-    hole = hole_in(report, invariant)
-    assert finding in json.dumps(hole)
-    assert cause in json.dumps(hole["holes"])
+    assert (found.invariant, hole in found.holes) == (invariant, True)
+    assert "".join(re.findall(r"F\d+", found.text)) == finding
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "f2 produces a0; f1 fails over from b3; f1 splits r0; f2 produces b0",
+        (
+            "f1 produces a0; b3 is cut off from its followers; f1 produces b0; f1 rolls; "
+            "f2 refreshes; f2 deletes r0.s0; a new consumer reads through f1"
+        ),
+    ],
+    ids=["a retired range stores without a quorum", "an unacknowledged record has expired"],
+)
+def test_a_record_that_nobody_acknowledged_breaks_no_invariant(lines):
+    assert [*violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"])] == []
+
+
+def test_a_breach_of_closed_head_hides_no_broken_invariant_of_a_rule():
+    futile = "f1 produces a0", "f2 rolls", "f1 produces b0 and waits", "f1 produces c0"
+
+    played = scripted(*futile, "f2 splits r0", "f1 commits r1 at 0.1 for g")
+
+    assert played.reported.keys() == {"futile retry", "a_group_resumes_where_it_committed"}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("other", ["lost", "a_group_resumes_where_it_committed"])
-def test_a_breach_of_closed_head_is_reported_and_hides_no_other(other, capsys):
-    campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", other}
+def test_a_breach_of_closed_head_is_reported_and_hides_no_other(capsys):
+    campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", "lost"}
     played = next(each for each in campaign.play_seeds("1", 99) if each.reported.keys() == kinds)
 
     _, report = reported(capsys, "--seed", played.schedule.seed)
@@ -428,7 +533,7 @@ def test_steering_mutates_seeds_and_tells_what_it_never_reached():
         event_log_lines(run_of(last.schedule.seed, actions=15))
     )
     assert "ROL-3" in campaign.coverage.clauses
-    assert "RNG-23" in campaign.coverage.missed_clauses
+    assert "RNG-41" in campaign.coverage.missed_clauses
     assert rolling.record_seal.__code__ is code
 
 
