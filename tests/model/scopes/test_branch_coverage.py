@@ -29,6 +29,13 @@ SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" f
 """Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
 RUNS = 300
 """The first random runs of `check` add the faults and the third acts."""
+RARE_MIXES = (
+    ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
+    ((), ("move_segment", "produce", "refresh", "reshape"), set()),
+    (REPAIRS, ("produce", "sweep_and_fence", "replace_replica"), {"followers"}),
+)
+"""Few seeds draw these acts and faults together. They lead to an unrecovered ancestor, to a split
+of a head without replicas, and to the order to delete a copy that never was."""
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
 """The audit's own act, the messages of today's callers, and a step that a script has wrong."""
 WITHIN_A_STEP = {
@@ -64,7 +71,8 @@ def all_branches_reached(report, listed):
 
     found = list(unreached(json.loads(report.read_text("utf-8"))))
     patterns = [each for entry in listed if entry["reason"] for each in entry["branches"]]
-    assert [one for one in found if not any(fnmatchcase(one, each) for each in patterns)] == []
+    unlisted = [one for one in found if not any(fnmatchcase(one, each) for each in patterns)]
+    assert not unlisted, "\n".join(unlisted)
     assert [each for each in patterns if not any(fnmatchcase(one, each) for one in found)] == []
 
 
@@ -79,19 +87,17 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
 
 def test_random_runs_alone_reach_each_act_message_fault_and_branch(tmp_path, monkeypatch):
     usual_mix = drawing.draw_mix
-    rare = {
-        "acts": [ACTS[it] for it in ("produce", "restart", "reshape", "refresh_view", "consume")],
-        "troubled": {"restart"},
-        "faults": {"recoveries"},
-        "fault_rate": 0.5,
-    }
 
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):
         repaired = Sample(frozenset(REPAIRS), range(600)).play()
         documented = Sample(frozenset(), range(300)).play()
-        # An unrecovered ancestor takes a mix that few seeds draw, so that mix is given here.
-        monkeypatch.setattr(drawing, "draw_mix", lambda *it: usual_mix(*it)._replace(**rare))
-        assert Sample(frozenset(), range(150)).play().failing is None
+        for repairs, names, faults in RARE_MIXES:
+            mix = {"acts": [ACTS[it] for it in names], "faults": faults, "fault_rate": 0.5}
+            mix["troubled"] = {ACTS[names[0]].kind}
+            monkeypatch.setattr(
+                drawing, "draw_mix", lambda *it, mix=mix: usual_mix(*it)._replace(**mix)
+            )
+            assert Sample(frozenset(repairs), range(100)).play().failing is None
 
     assert (repaired.runs, repaired.failing, repaired.holes) == (600, None, {})
     assert {name for name, each in ACTS.items() if each.kind} <= repaired.reached
