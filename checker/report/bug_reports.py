@@ -13,6 +13,7 @@ from malachi_model.checker.report.explanations import explain_finding
 from malachi_model.checker.report.exunit.elixir_files import HELPER, IMITATED, exunit_test
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.hole_overview import NEW_COMMANDS, WIDTH, planned_repairs
+from malachi_model.checker.report.sequence_diagrams import legend_of
 
 ONE_NODE = "`f1` and `b1` are one node."
 WHAT_RAN = {
@@ -87,7 +88,8 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
 def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield a bug's run as numbered steps and as a diagram, and the command that shows it."""
     shown = _displayed_run(status, run)
-    yield from ("### Interleaving", " ".join((ONE_NODE, *(it.strip("()") for it in shown.legend))))
+    assert shown.scene is not None, "a displayed counterexample has a diagram"
+    yield from ("### Interleaving", f"{ONE_NODE} {legend_of(shown.scene)}")
     steps = (stories.escape_cell(label) for label, _ in shown.steps)
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     yield f"The last step breaks a promise: {run.trace.law.sentence}"

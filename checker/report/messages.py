@@ -38,14 +38,18 @@ from malachi_model.checker.model.promises import facts, happenings
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.calling import last_segments
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repairs import horizon
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, replies
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Cursor, Page, RangeId, Record, SegmentId
 
-CLIENT, PLANE, COORDINATOR, OTHER = "client", "control plane", "coordinator", "other caller"
+CLIENT, PLANE, OTHER = "client", "control plane", "other caller"
+LANES = (CLIENT, r"f\d+", OTHER, PLANE, ".*")
+"""The patterns of the participants' names, in the order of their lanes. Brokers come last."""
 READS = frozenset({"read", "read_consume", "stream_history", "read_history"})
 QUERIES = frozenset({"committed_offsets", "topic_policy_name"})
 ANSWERS: Mapping[str, tuple[str, str]] = {
@@ -131,6 +135,7 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
         _replay_in_cluster(step, before, move.label, log)
     elif isinstance(before.get("control"), View):
         _replay_in_small_model(step, before, move.parts, log)
+    log.messages += log.notes_on_ignored_ends()
     opened = log.holes - {each.name for one in earlier for each in one.holes}
     holes = tuple(each for each in CAUSES if each.name in opened)
     return ShownStep(shortened_label(move.label), tuple(log.messages), holes)
@@ -186,7 +191,9 @@ class _ClientTraced(Traced):
     def report(self, fact: facts.Fact) -> None:
         super().report(fact)
         if isinstance(fact, ClientFact):
-            self.told.setdefault(len(self.events), []).append(_client_message(self.name, fact))
+            # A request is reported once it is routed, but came before the commands that route it.
+            at = max(self.told, default=0) if type(fact) is facts.Requested else len(self.events)
+            self.told.setdefault(at, []).append(_client_message(self.name, fact))
 
     def emit(self, happening: happenings.Happening) -> None:
         super().emit(happening)
@@ -197,17 +204,19 @@ class _ClientTraced(Traced):
 
 
 def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
-    """Yield the replicas' answers to a recovery if they differ, and the end that it chooses."""
+    """Yield a recovery's requests and answers if the replicas differ, and the chosen horizon."""
     replicas, answers, end = measured.segment.replica_set, measured.answers, measured.end
     if len({answers.get(each) for each in replicas}) == 1:
         return
+    asked = "recovery: where does your copy end?"
     for each in replicas:
         if each in answers:
-            yield Message("answers", each, front, f"recovery: its copy ends at {answers[each]}")
+            yield Message("says", front, each, asked)
+            yield Message("answers", each, front, f"ends at {answers[each]}")
         else:
-            yield Message("loses", front, each, f"recovery: {each} gives no answer")
+            yield Message("loses", front, each, f"{asked} (no answer)")
     if end is not None and end != answers.get(replicas[0]):
-        yield _note(front, f"takes {end} for the end that a majority holds")
+        yield _note(front, f"sets its horizon to {end}, as no majority has confirmed more")
 
 
 def _client_message(front: str, fact: ClientFact) -> Message:
@@ -257,6 +266,8 @@ class _MessageLog:
         self._earlier, self._states = earlier, states
         self.messages: list[Message] = []
         self.holes: set[str] = set()
+        self._heard: dict[tuple[str, RangeId], int | None] = {}
+        """By frontend and range, the end that a refresh or a recovery has told it last."""
         self._page: tuple[Event, Message] | None = None
         """The latest read that gave a page, joined with the pages before it, and its answer."""
 
@@ -265,6 +276,10 @@ class _MessageLog:
         if isinstance(event, OuterEvent):
             self.messages += self._messages_outside_frontends(event)
             return
+        if event.call == "seed_range_state":
+            self._heard[event.frontend, event.args["range"]] = event.args["next_offset"]
+        for name, it in last_segments(merged(event.after.view)) if event.call == "refresh" else ():
+            self._heard[event.frontend, name.range_id] = edge_of(it)
         if event.call in READS or (event.call in QUERIES and event.reply):
             self._add_query(event)
         else:
@@ -278,6 +293,17 @@ class _MessageLog:
         if any(each.text.startswith(("delete_", "create_")) for each in self.messages[first:]):
             listed = _view_texts(plane) | ({} if merged(plane).segments else {"segments": "none"})
             self.messages.append(_note(PLANE, f"now lists {_join_texts(listed)}"))
+
+    def notes_on_ignored_ends(self) -> Iterator[Message]:
+        """Yield a note per unchanged counter or horizon that differs from an end just heard."""
+        for (name, each), end in self._heard.items():
+            fronts = [it for state in self._states if isinstance(it := state.get(name), Frontend)]
+            counters = {it.offsets.get(each, 0) for it in fronts}
+            horizons = {horizon(it, each) for it in fronts if each in it.durable}
+            what, values = ("horizon", horizons) if counters == {end} else ("counter", counters)
+            if len(values) == 1 and end not in {None, *values}:
+                kept = f"keeps its {what} of {_brief(each)} at {min(values)}"
+                yield _note(name, f"{kept}, although it just heard that the end is {end}")
 
     def _sent(self) -> list[Message]:
         """Return the messages of the run so far."""
@@ -337,7 +363,7 @@ class _MessageLog:
             reached = args.get("reached", ())
             yield from _batch_messages(front, broker, segment, args["records"], reached)
         elif call == "store_fence" and args.get("is_failover"):
-            yield Message("says", COORDINATOR, broker, f"fence {_brief(segment)}")
+            yield Message("says", front, broker, f"as coordinator: fence {_brief(segment)}")
             yield _note(broker, f"closes its copy, which ends at {event.reply.end}")
         elif call == "store_fence":
             yield Message("says", front, broker, f"fence {_brief(segment)}", ("fence", segment))
@@ -434,10 +460,10 @@ def _source_ranges(event: Event) -> tuple[RangeId, ...]:
 
 
 def _counter(front: Frontend, range_id: RangeId) -> str:
-    """Return a frontend's counter of a range, with its durable mark if that is lower."""
+    """Return a frontend's counter of a range, with its horizon if that is lower."""
     counter = front.offsets.get(range_id, 0)
-    mark = front.durable.get(range_id, counter)
-    return f"{_brief(range_id)} at {counter}" + f" (durable up to {mark})" * (mark < counter)
+    limit = horizon(front, range_id) if range_id in front.durable else counter
+    return f"{_brief(range_id)} at {counter}" + f" (horizon {limit})" * (limit < counter)
 
 
 def _position_text(event: Event, cursor: object) -> str:
@@ -532,7 +558,7 @@ def _frontend_changes(event: Event, plane: View | None) -> Iterator[str]:
     """
     old, new = event.before, event.after
     if old.options.brokers != new.options.brokers:
-        yield f"its brokers are {_brief(new.options.brokers)}"
+        yield f"will place new segments only on {_brief(new.options.brokers)}"
     yield from _head_changes(event)
     for each in () if event.call.startswith("produce") else sorted({*old.offsets, *new.offsets}):
         if (start := old.offsets.get(each, 0)) != (end := new.offsets.get(each, 0)):

@@ -7,20 +7,9 @@ from html import escape
 from textwrap import wrap
 
 from malachi_model.checker.model.findings.holes import Hole
-from malachi_model.checker.report.messages import (
-    CLIENT,
-    COORDINATOR,
-    OTHER,
-    PLANE,
-    Message,
-    ShownStep,
-    replay_steps,
-)
+from malachi_model.checker.report.messages import LANES, Message, ShownStep, replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-
-LANES = (CLIENT, r"f\d+", COORDINATOR, OTHER, PLANE, ".*")
-"""The patterns of the participants' names, in the order of their lanes. Brokers come last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +36,34 @@ def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagra
 def lane_heading(name: str) -> str:
     """Return the heading of a participant's lane, such as `frontend f1` or `broker b2`."""
     return re.sub(r"^b\d+$", r"broker \g<0>", re.sub(r"^f\d+$", r"frontend \g<0>", name))
+
+
+TERMS = {
+    r"\br(\d+)\.s(\d+)": r"\g<0> is segment \2 of range \1.",
+    r'"[\w.]+"': r"\g<0> is a record.",
+    r"\bview\b": "A view is a frontend's cached copy of the control plane.",
+    r"\bhead\b": "A head is the segment to which a frontend appends.",
+    r"\bcounter": "A counter is the offset that a frontend expects a range's next record to get.",
+    r"\bhorizon": "A horizon is the offset below which a frontend lets consumers read.",
+    "recovery|seed_range": "In a recovery, a frontend asks brokers where a range ends.",
+    "coordinator": "The coordinator does failovers, and runs on a frontend.",
+    "other caller": "The other caller is retention, an operator, or a frontend that has no lane.",
+    "is asked": "t is a topic with 4 keys, and g a consumer group. `commits r0 at 0.1` saves the"
+    " group's position in range 0. `is asked` shows what a frontend answers about both.",
+    "things settle": "When `things settle`, time passes, and each frontend sends its fences and"
+    " refreshes.",
+    "The hole": "A hole is a flaw of the protocol. Its mark is on the step that triggers it.",
+    "<answers>": "A dashed arrow is an answer.",
+    "<loses>": "An arrow that ends in a cross is a message that is lost or not answered.",
+}
+"""The sentences of a legend, each by the pattern of the word or `<kind of arrow>` it explains."""
+
+
+def legend_of(scene: SequenceDiagram) -> str:
+    """Return the sentences that explain the words and arrows which occur in a diagram."""
+    kinds = (f"<{each.kind}>" for step in scene.steps for each in step.messages)
+    text = " ".join((*_alt_text_sentences(scene), *kinds))
+    return " ".join(it.expand(TERMS[term]) for term in TERMS if (it := re.search(term, text)))
 
 
 ARROWS = {"says": "->>", "answers": "-->>", "loses": "--x"}
@@ -103,7 +120,6 @@ LEAST = 544
 
 In a narrower space the diagram scrolls, because shrinking would make it unreadable.
 """
-LEGEND = "r0.s1 is segment 1 of range 0. A record is in quotes. A dashed arrow is an answer."
 STYLE = """
 svg { color: #1a1a1a; background: var(--ground); --ground: #fff; --band: #e9edf2; --note: #fff8d6;
   --bad: #b3261e; }
@@ -135,7 +151,7 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
     bottom = canvas.y - 2 * EDGE
     for note in notes:
         canvas.draw_text("bad", note, EDGE, canvas.width - EDGE)
-    canvas.draw_text("legend", LEGEND, EDGE, canvas.width - EDGE)
+    canvas.draw_text("legend", legend_of(scene), EDGE, canvas.width - EDGE)
     width, told = canvas.width, " ".join((*_alt_text_sentences(scene), *notes))
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {canvas.y}"',
@@ -219,7 +235,8 @@ class _Canvas:
         if kind == "does":
             half = min(self.column + COLUMN // 4, start - 2 * EDGE, self.width - start - 2 * EDGE)
             text = f"{message.sender} {message.text}"
-            self.draw_text(kind, text, start - half, start + half, fits=True)
+            style = "does bad" if ", although " in text else kind
+            self.draw_text(style, text, start - half, start + half, fits=True)
             return
         is_bad = kind == "loses" or re.search(r"(refused|fails):", message.text)
         ends = min(start, end) + 2, max(start, end) - 2

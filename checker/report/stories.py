@@ -20,7 +20,7 @@ from malachi_model.checker.report.explanations import (
     heading_of,
 )
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, diagram_of_trace
+from malachi_model.checker.report.sequence_diagrams import TERMS, SequenceDiagram, diagram_of_trace
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -38,12 +38,6 @@ NAMES = (
     " `produces a0` sends the record a, with the key 0.)"
 )
 """The legend for the run of a script."""
-
-POSITIONS = (
-    "(t is a topic with 4 keys, and g a consumer group. `commits r0 at 0.1` saves the group's"
-    " position in range 0. `is asked` shows what a frontend answers about both.)"
-)
-SETTLING = "(When `things settle`, time passes, and each frontend sends its fences and refreshes.)"
 
 WIDTH = 110
 """The line width for the facts of an explanation, in characters."""
@@ -257,8 +251,8 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
     again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
     legend = [NAMES] if is_scripted(record.scope) else []
-    legend += [POSITIONS] if any("is asked" in move.label for move in trace.moves) else []
-    legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
+    labels = " ".join(move.label for move in trace.moves)
+    legend += [f"({TERMS[each]})" for each in ("is asked", "things settle") if each in labels]
     return DisplayedRun(
         words=f"{caption}, in the scope {record.scope}",
         steps=tuple((step.label, rows) for step, rows in zip(scene.steps, changes, strict=True)),
@@ -459,7 +453,7 @@ def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, T
 def build_story(found: Explanation, trace: Trace) -> Story:
     """Return an explanation with its known counterexample as text, diagram and tables."""
     record = expected_search_for(found)
-    notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
+    notes = [f"The run breaks {trace.law.clause}: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
     told = displayed_run(found, record, trace)
     assert told.scene is not None, "a displayed counterexample has a diagram"

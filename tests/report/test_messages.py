@@ -11,7 +11,11 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.report.messages import Message, replay_steps
-from malachi_model.checker.report.sequence_diagrams import diagram_of_trace, sequence_mermaid
+from malachi_model.checker.report.sequence_diagrams import (
+    diagram_of_trace,
+    legend_of,
+    sequence_mermaid,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
@@ -65,7 +69,7 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
         ("F15", 3, "segments: none"),
         ("F50", 6, "refused: sealed at 0"),
         ("F42", 5, "asks no broker; its counters: r0 at 0"),
-        ("F83", 4, "takes 1 for the end that a majority holds"),
+        ("F83", 4, "sets its horizon to 1, as no majority has confirmed more"),
         ("F71", 6, "register_segment r0.s1 from 2"),
         ("F29", 2, "now lists position of group g in t"),
     ],
@@ -77,6 +81,50 @@ def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause)
         (number, (hole_of(name),))
     ]
     assert any(cause in each.text for each in steps[number - 1].messages)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "notes"),
+    [
+        ("F71", [(5, "f2", "counter of r0 at 2, although it just heard that the end is 1")]),
+        ("F83", [(6, "f1", "horizon of r0 at 1, although it just heard that the end is 2")]),
+        ("F15", []),
+    ],
+)
+def test_a_note_says_that_a_frontend_keeps_another_end_than_it_has_heard(name, notes):
+    steps = enumerate(diagram_of_finding(name).steps, 1)
+    kept = [(at, it) for at, step in steps for it in step.messages if "keeps" in it.text]
+
+    assert [(at, it.sender, it.text.removeprefix("keeps its ")) for at, it in kept] == notes
+
+
+@pytest.mark.slow
+def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it():
+    steps = diagram_of_finding("F83").steps
+
+    assert arrows(steps[0])[0] == ("client", "f1", 'produce "p0"')
+    assert arrows(steps[3])[:2] == [
+        ("f1", "b1", "recovery: where does your copy end?"),
+        ("b1", "f1", "ends at 2"),
+    ]
+
+
+@pytest.mark.slow
+def test_the_coordinator_acts_from_the_lane_of_its_frontend():
+    failover = diagram_of_finding("F71").steps[3]
+
+    assert {it.sender for it in failover.messages if it.kind == "says"} == {"f1"}
+    assert ("f1", "b2", "as coordinator: fence r0.s0") in arrows(failover)
+
+
+def test_the_legend_explains_only_the_words_and_arrows_that_occur():
+    scene = diagram_of_finding("F60")
+    whole, start = legend_of(scene), legend_of(replace(scene, steps=scene.steps[:2]))
+
+    assert start == 'r0.s0 is segment 0 of range 0. "a0" is a record. A dashed arrow is an answer.'
+    assert all(it in whole for it in ("A view", "A head", "A counter", "A hole", "things settle"))
+    assert not any(it in whole for it in ("horizon", "coordinator", "cross"))
 
 
 def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
