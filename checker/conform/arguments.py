@@ -173,7 +173,7 @@ The arguments of other calls are picked one by one.
 
 
 def draw_arguments(walker: Walker, broker: str, op: str) -> Drawn:
-    """Pick random arguments for the call `op` of a broker."""
+    """Pick random arguments for the call `op` of the frontend named `broker`."""
     if op in DRAWN:
         found: Drawn = DRAWN[op](walker, broker)
         return found

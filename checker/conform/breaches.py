@@ -66,7 +66,7 @@ def with_specific_clause(
 
 
 def _general_clauses(it: MismatchContext) -> Clauses:
-    """Yield ROL-3 for a seal from a call that must not seal, and RNG-12 for wrong parents."""
+    """Yield ROL-3 for a seal from a call that must not seal; RNG-12 for a range's wrong parents."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
     if is_seal and it.finding.op not in sealing:
@@ -152,7 +152,7 @@ def _stale_head_clauses(it: MismatchContext) -> Clauses:
 
 
 def _replay_clauses(it: MismatchContext) -> Clauses:
-    """Yield RFR-9 if the broker stopped replaying its journal at the first refused command.
+    """Yield RFR-9 if the frontend stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
     command.

@@ -61,7 +61,7 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
 
 
 def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
-    """Replay failing runs on a broker with a seeded defect; return the causes that recur."""
+    """Replay failing runs on a frontend with a seeded defect; return the causes that recur."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     found = set()
@@ -86,7 +86,7 @@ class CatchingScenario:
 
 
 def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> CatchingScenario | None:
-    """Return the scenario that detects a broker's defect soonest at the lowest level, or None."""
+    """Return the scenario that catches a defective frontend soonest at the lowest level, if any."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]
@@ -100,7 +100,7 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
 
 
 def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
-    """Return whether a run detects a defective broker's defect.
+    """Return whether a run detects a defective frontend's defect.
 
     Usually that means that the run fails. If the broker only leaves a hole of the protocol open,
     the run must report that hole as open.
@@ -111,7 +111,7 @@ def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
 
 
 def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
-    """Shrink a scenario that catches a defective broker, and return the number of calls left."""
+    """Shrink a scenario that catches a defective frontend, and return the number of calls left."""
     if broker.hole:
         steps = StepShrinker[Step](
             lambda some: is_caught(broker, bench.play(scenario, some, level))
@@ -126,7 +126,7 @@ def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, le
 def catching_scenarios(
     broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
 ) -> Iterator[CatchingScenario]:
-    """Yield every scenario that catches a defective broker at a level."""
+    """Yield every scenario that catches a defective frontend at a level."""
     for scenario in scenarios:
         played = bench.play(scenario, scenario.steps, level)
         if is_caught(broker, played):

@@ -81,13 +81,13 @@ class FaultyBroker:
         return OPERATIONS[next(iter(self.calls))].profile
 
     def operations(self) -> Mapping[str, Operation]:
-        """Return the broker's calls by name, with the defective ones replacing the correct."""
+        """Return the frontend's calls by name, with the defective ones replacing the correct."""
         calls = self.calls.items()
         wrong = {name: replace(OPERATIONS[name], run=run, grouped=None) for name, run in calls}
         return {**OPERATIONS, **wrong}
 
     def adapter(self, repairs: Collection[str] = ()) -> ReferenceAdapter:
-        """Return an adapter that serves this defective broker."""
+        """Return an adapter that serves this defective frontend."""
         return reference_adapter(
             self.operations(), f"wrong broker {self.name} {self.title}", repairs
         )
@@ -208,7 +208,7 @@ def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
 def run_with_defect(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Execute the call `run` on effects that the wrapper `take` has given the defect `fault`."""
+    """Execute the call `run` with faulty effects, which `take(fault, effects)` builds."""
     return run(front, args, take(fault, effects))
 
 
@@ -281,7 +281,7 @@ def crash_without_replicas(call: Run) -> Run:
 
 
 def unchanged_call(call: Run) -> Run:
-    """Return the call as it is: the bug of such a broker is a hole in the documented protocol."""
+    """Return the call unchanged, for a frontend whose bug is a hole in the documented protocol."""
     return call
 
 
@@ -294,7 +294,7 @@ def broker_with_bug(
     hole: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
-    """Build a defective broker by passing each of the calls `ops` through the wrapper `mistake`."""
+    """Build a defective frontend by wrapping each of the calls `ops` in `mistake`."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
     return FaultyBroker(name, title, calls, hole, sentence)
 
@@ -315,7 +315,7 @@ The conformance tests can only observe the second kind.
 
 
 def broker_with_defect(name: str) -> FaultyBroker:
-    """Return the defective broker that has the named seeded defect."""
+    """Return the defective frontend that has the named seeded defect."""
     played = PLAYED_AS.get(name, name)
     fault = FAULTS.get(name, FAULTS[played])
     sentence = fault.change[:1].upper() + fault.change[1:]
@@ -367,5 +367,5 @@ ACCEPTED = (broker_with_defect("D37"),)
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:
-    """Return the defective broker with this name, or None."""
+    """Return the defective frontend with this name, or None."""
     return next((each for each in (*FAULTY_BROKERS, *ACCEPTED) if each.name == name), None)

@@ -124,7 +124,7 @@ def produce_by_range(
     records: tuple[Record, ...],
     *funs: Function,
 ) -> tuple[Frontend, Produced | Refusal]:
-    """[REP-4, REP-5] Produce to one range after the other, up to the first that fails."""
+    """[REP-4, REP-5] Produce range by range; on a refusal, undo the frontend's earlier changes."""
     groups = producing.route(front, topic, records)
     if isinstance(groups, Refusal):
         return front, groups

@@ -53,7 +53,7 @@ def could_explain(mistake: SharedDefect, finding: CallMismatch) -> bool:
 def detect_wrong_hashes(
     bench: Bench, results: Sequence[ScenarioResult], level: Level
 ) -> Iterator[SharedDefect]:
-    """Yield a defect if the broker places replicas, or hashes keys, unlike `phash2`.
+    """Yield a defect if the frontend places replicas, or hashes keys, unlike `phash2`.
 
     Each of the two is reported only if it explains a failure in `results`, and the broker also
     fails a short run that tests nothing else.
@@ -75,7 +75,7 @@ def detect_wrong_hashes(
 
 
 def _placement_steps() -> tuple[Step, ...]:
-    """Return steps that test how a broker ranks replicas.
+    """Return steps that test how a frontend ranks the brokers for a segment's replicas.
 
     They open a segment in each of six topics, with three replicas on three brokers.
     """
@@ -93,7 +93,7 @@ def _placement_steps() -> tuple[Step, ...]:
 
 
 def _key_hash_steps() -> tuple[Step, ...]:
-    """Return steps that test how a broker hashes keys.
+    """Return steps that test how a frontend hashes keys.
 
     They produce one key to each of twelve topics that have two ranges.
     """

@@ -118,7 +118,7 @@ def read_known(path: Path) -> tuple[KnownFailure, ...]:
 
 
 def parse_entries(where: str, found: object) -> Iterator[KnownFailure]:
-    """Parse one `[[known]]` table, and yield a known failure for each cause that it lists."""
+    """Parse one `[[known]]` table; yield its known failure, and one for each further cause."""
     if not isinstance(found, dict) or ALSO not in found:
         yield parse_entry(where, found)
         return

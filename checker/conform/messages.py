@@ -110,7 +110,7 @@ TOLD = ("turn_ms", "line_bytes", "nesting", "effects")
 def call_message(
     number: int, broker: str, op: str, args: dict[str, Term], now: int, *, show: bool = False
 ) -> Message:
-    """Return a `call` message; with `show`, it asks for the broker's state in the reply."""
+    """Return a `call` message; with `show`, it asks for the frontend's state in the reply."""
     said: Message = {"type": "call", "id": number, "broker": broker, "op": op, "args": args}
     said["now"] = now
     if show:
@@ -135,14 +135,14 @@ def answer_message(number: Term, value: Term) -> Message:
 
 
 def snapshot_message(number: int, broker: str) -> Message:
-    """Return the message that asks for the state of a broker."""
+    """Return the message that asks for the state of the frontend named `broker`."""
     return {"type": "snapshot", "id": number, "broker": broker}
 
 
 def load_message(
     number: int, broker: str, front: Frontend, log: LoggedView | None = None
 ) -> Message:
-    """Return the message that puts a broker into a state, with the view's `log` if it is given."""
+    """Return the message that puts a frontend into a state, with the view's `log` if given."""
     told = {} if log is None else {"view": view.encode(log)}
     return {
         "type": "load",
@@ -156,12 +156,12 @@ def load_message(
 
 
 def fork_message(number: int, broker: str, source: str) -> Message:
-    """Return the message that makes `broker` a copy of the broker `source`."""
+    """Return the message that makes the frontend `broker` a copy of the frontend `source`."""
     return {"type": "fork", "id": number, "broker": broker, "from": source}
 
 
 def reset_message(number: int) -> Message:
-    """Return the message that tells the adapter to discard all brokers."""
+    """Return the message that tells the adapter to discard all frontends."""
     return {"type": "reset", "id": number}
 
 

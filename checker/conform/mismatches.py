@@ -105,7 +105,7 @@ class CallMismatch:
 
     @property
     def general_key(self) -> CauseKey:
-        """The same as `key`, but with the general clause for the call and the wrong field.
+        """`key`, but citing the general clause for this call and the field that differs.
 
         Known failures that list no `scenarios` may use this key.
         """
@@ -113,7 +113,7 @@ class CallMismatch:
 
     @property
     def crash_kind(self) -> str:
-        """The kind of the broker's crash, without its message; empty if it did not crash."""
+        """The kind of the frontend's crash, without its message; empty if it did not crash."""
         return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
 
     @property
@@ -233,7 +233,7 @@ def summarise(finding: CallMismatch) -> str:
 
 
 def harm_sentence(clause: str) -> str:
-    """Return a sentence on the harm that users may see if a broker breaks a clause."""
+    """Return a sentence on the harm that users may see if a frontend breaks a clause."""
     found = harm_sentences()
     return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
 

@@ -88,7 +88,7 @@ class Oracles:
         return found
 
     def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
-        """Return the adapter's key position or broker ranking, and note that it was needed."""
+        """Note a hash as needed and return the adapter's answer; raise UnaskedError if none."""
         self._needed[question] = None
         self._refresh_answer(question)
         if question not in self._known:

@@ -147,7 +147,7 @@ def send_next(
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
-    """Send the scenario at the next index in `places`, if any, over `line`; note it in `busy`."""
+    """Send a worker the scenario at the next index in `places`, if any; note that in `busy`."""
     place = next(places, None)
     if place is not None:
         try:

@@ -128,7 +128,7 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
 
 
 def as_verb_phrase(one: object) -> str:
-    """Describe an effect or a reply as what the broker did: `send seal_segment`, or `answer`."""
+    """Describe an effect or a reply as what the frontend did: `send seal_segment`, or `answer`."""
     match one:
         case environment.CommandEffect(command):
             return f"send {command.tag}"

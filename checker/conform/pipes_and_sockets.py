@@ -140,7 +140,7 @@ class Streams:
             self._fill_buffer(deadline)
 
     def _fill_buffer(self, deadline: float) -> None:
-        """Read the available output into the buffer, waiting no longer than the deadline."""
+        """Wait briefly for output, and buffer it; raise ChannelError on an exit or a timeout."""
         events = self._poll.poll(min(ms_until(deadline), GRACE_MS))
         for number, _ in events:
             if number == self._errors_from:

@@ -165,7 +165,7 @@ def _call_probes() -> Iterator[RepairProbe]:
 
 @cache
 def probes() -> tuple[RepairProbe, ...]:
-    """Return all probes, the scenarios that detect which repairs a broker has.
+    """Return all probes, the scenarios that detect which repairs an implementation has.
 
     Those for the control plane come first, because the others depend on their results.
     """
@@ -198,7 +198,7 @@ class ProbeResults:
         return self.seen.get(probe.scenario.id)
 
     def has_repair(self, repair: str) -> bool:
-        """Return whether the broker followed a repair in every scenario that probes for it."""
+        """Return whether the frontend followed a repair in every scenario that probes for it."""
         return all(self.result_of(each) == "repaired" for each in probes() if each.repair == repair)
 
 

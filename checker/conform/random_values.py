@@ -71,7 +71,7 @@ class Walker:
         return self._outside.world.mode
 
     def frontend_of(self, broker: str) -> Frontend:
-        """Return the reference's frontend for the named broker."""
+        """Return the reference's state of the frontend named `broker`."""
         return self._fronts[broker]
 
     def add_step(self, step: Step) -> None:
@@ -98,7 +98,7 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return a broker's view; by default the control plane (mode `memory`: the first view)."""
+        """Return a frontend's view; by default the control plane (`memory`: the first view)."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
@@ -109,7 +109,7 @@ class Walker:
         return self.chance.choice(found) if found else other
 
     def draw_range_id(self, broker: str) -> RangeId:
-        """Pick a random range id, usually one that the broker's view lists."""
+        """Pick a random range id, usually one in the view of the frontend named `broker`."""
         if self.rarely():
             return RangeId(self.draw_topic(), Sequence(self.chance.randrange(9)))
         return self.choose(self.metadata(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
@@ -120,7 +120,7 @@ class Walker:
         return sorted(key for key, one in listed if one.state.value == "active")
 
     def draw_active_range(self, broker: str) -> RangeId:
-        """Draw a range that is active in the broker's view, or else the first topic's root."""
+        """Draw a range that is active in the frontend's view, or else the first topic's root."""
         listed = self.metadata(broker).ranges.items()
         active = [key for key, one in listed if one.state.value == "active"]
         return self.choose(active, RangeId(TOPICS[0], Sequence(0)))
@@ -136,7 +136,7 @@ class Walker:
         return self.choose(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
     def draw_head_id(self, broker: str) -> SegmentId:
-        """Pick a random segment id, usually one that the broker appends to or is fencing."""
+        """Pick a random segment id, usually one that the frontend appends to or is fencing."""
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}

@@ -65,7 +65,7 @@ class Scenario:
 
     @property
     def broker_count(self) -> int:
-        """The number of brokers that the scenario opens."""
+        """The number of frontends that the scenario uses."""
         names = {step.broker for step in self.steps if isinstance(step, BrokerCall | Load | Fork)}
         return len(names)
 
@@ -214,7 +214,7 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return `path`, or the recording beside it if `path` is not a case that lists calls.
+    """Return the recording beside `path`, if any, unless `path` is a case of calls; else `path`.
 
     `findings --out` writes such a recording beside each case file.
     """

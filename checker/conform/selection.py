@@ -120,7 +120,7 @@ def load_known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
-    """Return the named profiles, or all if none is named. Raises CommandError if unknown."""
+    """Return the named profiles, or else all; ignore `DEFENSIVE`. Raise CommandError if unknown."""
     names = [each for each in names if each != DEFENSIVE]
     for name in names:
         if name not in PROFILES:

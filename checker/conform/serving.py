@@ -127,7 +127,7 @@ class ReferenceAdapter:
         return {"type": "ready", "id": message["id"]}
 
     def _set_up_brokers(self, kind: str, message: Message) -> None:
-        """Discard all brokers, load one or copy one, for a `reset`, `load` or `fork` message."""
+        """Discard all frontends, load one or copy one, for a `reset`, `load` or `fork` message."""
         match kind:
             case "reset":
                 self.brokers.clear()
@@ -214,7 +214,7 @@ def reference_adapter(
     implementation: str = IMPLEMENTATION,
     repairs: Collection[str] = (),
 ) -> ReferenceAdapter:
-    """Return an adapter for the reference, or for a broker with some operations replaced."""
+    """Return an adapter for the reference, with the given operations and repairs."""
     if repairs:
         operations = with_repairs(operations, repairs)
         implementation += f" with {counted(len(repairs), 'repair')}"

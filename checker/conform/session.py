@@ -112,7 +112,7 @@ class AdapterSession:
         return None if found is None else replace(found, step=len(steps))
 
     def possible_frontends(self, broker: str) -> tuple[Frontend, ...]:
-        """Return the reference states that are consistent with a broker's behaviour so far."""
+        """Return the reference states that are consistent with a frontend's behaviour so far."""
         return tuple(each.front for each in self._branches.get(broker, ()))
 
     def _reset(self) -> CallMismatch | None:
@@ -152,7 +152,7 @@ class AdapterSession:
                 return None
 
     def _play_load(self, step: Load) -> CallMismatch | None:
-        """Load a state into a broker, and check that the broker then reports this state."""
+        """Load a state into a frontend, and check that the frontend then reports this state."""
         ours = self._blank.options
         told = replace(step.front.options, position_fun=ours.position_fun, rank_fun=ours.rank_fun)
         front = replace(step.front, options=told)
@@ -163,7 +163,7 @@ class AdapterSession:
         return self._judge_state(step.broker, "load")
 
     def _play_fork(self, step: Fork) -> CallMismatch | None:
-        """Copy a broker under a new name, unless shrinking has removed the source broker."""
+        """Copy a frontend under a new name, unless shrinking removed the source; return None."""
         if step.source in self._branches:
             message = messages.fork_message(self._next_id(), step.broker, step.source)
             self._check_message(self._channel.exchange(message), "ready")
@@ -171,7 +171,7 @@ class AdapterSession:
         return None
 
     def _play_call(self, step: BrokerCall) -> CallMismatch | None:
-        """Make and check one call, unless the broker's state is unknown; return any mismatch."""
+        """Make and check one call, unless the frontend's state is unknown; return any mismatch."""
         operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
         branches = (PossibleState(self._blank),) if is_open else self._branches.get(step.broker)
@@ -214,7 +214,7 @@ class AdapterSession:
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
     def _record_holes(self, broker: str) -> None:
-        """Record in `holes` each flaw of the protocol that this broker has shown open or closed.
+        """Record in `holes` each hole on which all possible states of this frontend agree.
 
         They agree if the hole is closed in all of them, or open in all. The states then stop
         tracking it.
@@ -334,7 +334,7 @@ class AdapterSession:
         return received["value"]
 
     def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
-        """At level L3, request a broker's state and return a mismatch if it is wrong."""
+        """At level L3, request a frontend's state and return a mismatch if it is wrong."""
         fronts = self.possible_frontends(broker)
         if self._level != "L3" or not fronts:
             return None
@@ -348,7 +348,7 @@ class AdapterSession:
         return self._judge_reported_state(broker, op, fronts, received["value"])
 
     def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
-        """Check the state that came with a reply; it must be present only for an open broker."""
+        """Check the state in a reply, which must have one exactly if the frontend is open."""
         fronts = self.possible_frontends(broker)
         if ("state" in reply) != bool(fronts):
             which = "missing" if fronts else "unknown: nothing was opened"
@@ -373,7 +373,7 @@ class AdapterSession:
         return CallMismatch("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
 
     def _narrow_states(self, broker: str, fronts: tuple[Frontend, ...]) -> None:
-        """Narrow the states in which a broker may be to those in `fronts`."""
+        """Narrow the states in which the frontend `broker` may be to those in `fronts`."""
         branches = self._branches[broker]
         if len(branches) > 1:
             kept = {id(front) for front in fronts}

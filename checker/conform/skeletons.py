@@ -36,7 +36,7 @@ def shipped_text(name: str) -> str:
 
 
 def python_skeleton() -> str:
-    """Return the Python skeleton: the sample's protocol code, and a broker to fill in."""
+    """Return the Python skeleton: the sample's protocol code, and a frontend to fill in."""
     protocol, _, _ = shipped_text("sample.py").partition(BROKER)
     _, _, rest = protocol.partition('"""\n\n')
     protocol = rest.replace("import zlib\n", "").rstrip()

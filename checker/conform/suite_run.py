@@ -127,7 +127,7 @@ class Bench:
         return self._ensure_started()[0]
 
     def detect_repairs(self, level: Level) -> ProbeResults:
-        """Find out and cache which repairs the broker has, so that later scenarios allow them."""
+        """Find out and cache which repairs the frontend has, so that later scenarios allow them."""
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
             """Play a probe, and return its mismatch or None."""
@@ -175,7 +175,7 @@ class Bench:
         self._stop_adapter()
 
     def _ensure_started(self) -> tuple[Channel, Welcome]:
-        """Start and greet the adapter if it is not running; return its channel and `Welcome`."""
+        """Start the adapter if needed; return its channel and `Welcome`. Raises StartError."""
         if self._channel is None:
             if self.restarts > self.limits.restarts:
                 said = f"the adapter was started {self.restarts} times, and had to be again"
@@ -361,7 +361,7 @@ class Trial:
     def _shrink(
         self, steps: tuple[Step, ...], finding: CallMismatch
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
-        """Shrink a failing run; return it with the failure causes seen while shrinking."""
+        """Shrink a failing run, if shrinking is on; return it with the failure causes seen."""
         if not self.is_shrunk:
             return steps, frozenset()
         near: set[CauseKey] = set()
@@ -398,7 +398,7 @@ class Trial:
             steps = without_failing_step(steps, found)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
-        """Replay a failed scenario at lower levels; return the highest it passes, or None."""
+        """Return the highest lower level that a failed scenario passes (L0 untried), or None."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":

@@ -178,7 +178,7 @@ class CallChecker:
         return self._answer_to(kind, effect)
 
     def _is_optional(self, effect: Effect) -> bool:
-        """Return whether the broker may send this request although the reference does not.
+        """Return whether the frontend may send this request although the reference does not.
 
         Then only the result of the call is checked.
         """
@@ -227,7 +227,7 @@ class CallChecker:
         self._others = None
 
     def finish_call(self, message: messages.Message) -> CallEnd:
-        """Check the message that ends the call, and return the broker's possible states.
+        """Check the message that ends the call, and return the frontend's possible states.
 
         If the message is not allowed, the mismatch is recorded in `finding`.
         """
@@ -303,7 +303,7 @@ class CallChecker:
         return bool(found)
 
     def _accept_read_reply(self, observed: object) -> bool:
-        """Return whether a read's reply is right, given what the stores answered to the broker.
+        """Return whether a read's reply is right, given the stores' answers to the frontend.
 
         If so, keep only the allowed behaviours that end in this reply.
         """
@@ -317,7 +317,7 @@ class CallChecker:
         return bool(kept)
 
     def _accept_invalid_input(self) -> bool:
-        """Return whether an argument has an undocumented type, so that any reply is allowed.
+        """Accept any reply if an argument has an undocumented type; return whether one has.
 
         Unless the call is a query, the state of the broker is unknown afterwards.
         """

@@ -105,7 +105,7 @@ def call_variants(
     world: Backend,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
-    """Yield each way in which a broker with these repairs may execute a call.
+    """Yield each way in which a frontend with these repairs may execute a call.
 
     The way that follows all repairs comes first. `reads` are the store reads that the broker made
     in this call.
@@ -128,7 +128,7 @@ def call_variants(
 
 @cache
 def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
-    """Return the allowed implementations of a call for a broker with these repairs.
+    """Return the allowed implementations of a call for a frontend with these repairs.
 
     The call may have all the repairs, all but one optional repair, or only the required ones.
     """

@@ -143,7 +143,7 @@ def add_topic_history(walker: Walker) -> None:
 
 
 def add_sealed_segments(walker: Walker) -> None:
-    """Add steps that create consecutive sealed segments in a range, and sometimes delete one."""
+    """Add steps that create up to three sealed segments in a range, and delete some at random."""
     chance = walker.chance
     range_id = chance.choice(walker.active_ranges())
     start = Offset(0)

@@ -210,7 +210,7 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
-    """Yield (remedy function, changed call) for each call that a finding's remedy changes."""
+    """Yield (function, changed call) for a finding's remedy, if a frontend alone can show it."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -305,7 +305,7 @@ NO_MARKS: Map[RangeId, Any] = Map()
 def allowed_operations(
     asked: CallInput, front: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[operations.Operation]:
-    """Yield every implementation of a call that a broker with these repairs may have.
+    """Yield every implementation of a call that a frontend with these repairs may have.
 
     The implementations that only have repairs come first. Then each is combined with each remedy,
     and with each choice that the specification leaves open.
@@ -324,7 +324,7 @@ def allowed_operations(
 def unrepaired_behaviours(
     asked: CallInput, branch: PossibleState, world: Backend, foresee: Foresee
 ) -> Iterator[Behaviour]:
-    """Yield the allowed behaviours of a call for a broker without repairs.
+    """Yield the allowed behaviours of a call for a frontend without repairs.
 
     The documented behaviour comes first. The others come from remedies, and from choices that the
     specification leaves open.
@@ -405,7 +405,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Update `planned`, the ranges whose next offset only `produce_plan` has set, for a call."""
+    """Return the ranges whose next offset only `produce_plan` has set, after one more call."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -450,7 +450,7 @@ class ReplayingStores(PredictionEffects):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Return what the store holds, or the injected fault that the broker's same read got."""
+        """Return what the store holds, or the fault injected into the frontend's same read."""
         place = segment_id, offset
         about = [each for each in self._heard if (each.effect.segment, each.effect.offset) == place]
         if about and not any(each.is_true for each in about):

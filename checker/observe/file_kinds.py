@@ -138,7 +138,7 @@ class KindHint:
 
     @property
     def must_stop_reading(self) -> bool:
-        """Whether detection must stop here, and not wait for a pipe that may never end."""
+        """Whether detection must stop reading: the input is binary, or is plainly an event log."""
         return self.is_binary or (self.kind == "events" and not self.is_quoted)
 
 

@@ -101,6 +101,7 @@ def _view_has_assumed_form(view: View) -> bool:
 
 
 def _are_assumed_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
+    """Return whether a replica set is one that the proof assumes for segment number `seq`."""
     if isinstance(replicas, LazyTuple):
         return is_sealed and replicas.options == sealed_replica_sets(seq)
     return replicas in sealed_replica_sets(seq) if is_sealed else replicas == first_replicas(seq)
@@ -112,6 +113,7 @@ def _roll_has_assumed_form(roll: Roll) -> bool:
 
 
 def _batch_has_assumed_form(sent: Dispatch) -> bool:
+    """Return whether a batch goes to its segment's first replicas, with consistent offsets."""
     return (
         sent.range_id == sent.segment_id.range_id == variables.RANGE
         and sent.replica_set == first_replicas(sent.segment_id.seq)

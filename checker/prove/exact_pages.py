@@ -263,6 +263,7 @@ def history_obligation(*, is_child: bool) -> Obligation:
     """Return the proof obligation for `read_history`, which reads a range and its ancestors."""
 
     def read_any_history(draw: Draw) -> Iterable[ProofStep]:
+        """Yield the proof step that reads the whole history of a short symbolic range."""
         reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         for source in reader.sources:
             draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
@@ -485,7 +486,7 @@ def _iteration_claims(
 def _any_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[AnyRange, ...]:
-    """Return a page's symbolic ranges; `stands_in` is the index of the one with the cursor.
+    """Return the symbolic ranges that a page reads; the cursor is in the one at `stands_in`.
 
     The range that the page's cursor is in has segments. With `is_child` there is a second range,
     its ancestor or its child, which has none.

@@ -169,7 +169,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 def _copies_claims(
     draw: Draw, drawer: start_states.StateDrawer, entries: start_states.Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
-    """Choose any segment's symbolic copies; return their name, them, and a claim on their start."""
+    """Choose any segment; return its name, its symbolic copies, and a claim on their start."""
     seq = draw.pick("the copies are of", range(len(entries)))
     copies = drawer.any_copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
     stored = None if copies is None else stored_in(copies)
@@ -178,7 +178,7 @@ def _copies_claims(
 
 
 def _any_grown_view(draw: Draw, entries: start_states.Entries, segments: int) -> View | None:
-    """Return the control plane after one change: its active segment is sealed, or one is opened.
+    """Return the control plane with its active segment sealed, or else with a new one opened.
 
     Returns None if a new segment would exceed the limit `segments`.
     """
@@ -211,6 +211,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     """
 
     def install_with_any_journal(draw: Draw) -> Iterable[ProofStep]:
+        """Yield the proof step that installs a view with one or two commands journaled."""
         drawer = drawer_of(draw)
         view = drawer.any_control_plane()
         entries = start_states.listed_segments(view)

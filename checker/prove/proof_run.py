@@ -181,6 +181,7 @@ def _brief_copies(value: Hashable) -> Hashable:
 
 
 def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
+    """Return, for display, one record that says how many the symbolic runs hold; none for 0."""
     count = sum(each.count for each in records if isinstance(each, AnyRun))
     said = f"{count} record{'' if count == 1 else 's'}".encode()
     return (Record(key=None, value=said),) if count else ()
@@ -251,6 +252,7 @@ class ProverThread(Thread):
             process.kill()
 
     def _close_process(self) -> None:
+        """Kill the prover process, if any, wait for it to end, and forget it."""
         process, self.process = self.process, None
         if process is not None:
             process.kill()

@@ -306,10 +306,12 @@ def appended_offsets(value: object) -> Acknowledged | None:
 
 
 def _has_copies(parts: Parts, batch: Acknowledged) -> bool:
+    """Return whether the state has a variable for the stored log of the batch's segment."""
     return f"s{batch.segment_id.seq}" in parts
 
 
 def _stored_copies(parts: Parts, place: int) -> Stored | None:
+    """Return what the replicas store of the segment numbered `place`; None if it has no copies."""
     copies = parts.get(f"s{place}")
     return stored_in(copies) if isinstance(copies, Copies) else None
 

@@ -80,7 +80,7 @@ class StoredSegment:
 
     @property
     def count(self) -> int:
-        """The number of records below the segment's sealed end."""
+        """The number of records in the segment, without any stored beyond its sealed end."""
         return sum(each.count for each in self.stretches)
 
     def stored_groups(self) -> Iterator[RecordGroup]:

@@ -131,7 +131,7 @@ class _ViolationSearch:
         self.worlds: list[tuple[str, int]] = []
 
     def search_concrete(self, name: str, bounds: World, most: int) -> None:
-        """Search scope `name`, up to `most` states, for a violation of each invariant left."""
+        """Search scope `name`, up to `most` states, to break each invariant not yet broken."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
@@ -230,13 +230,14 @@ def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
 
 
 def _step_invariant(name: str) -> StepLaw:
-    """Wrap the prover's named step invariant as a `StepLaw` of the plan and seal steps."""
+    """Wrap the prover's named step invariant as a `StepLaw` of plans, seals and failovers."""
     rules = {"plan", "open", "record", "record unheard", "fail over"}
     holds = partial(_holds_in_step, name)
     return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
 
 
 def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
+    """Return whether all claims of the invariant `law` hold for one step that was taken."""
     claims = [*proving.number_claims(step, before, after, _sent_batch_bytes(step, after))]
     if "control" in step.writes:
         claims += proving.state_claims(step, before, after)

@@ -106,6 +106,7 @@ class Regions:
         return left is None
 
     def _narrow_uncached(self, region: int, atom: Atom) -> int:
+        """Return the part of a region in which `atom` holds, or `NOWHERE` if there is none."""
         atoms, witness = self.atoms[region], self.witnesses[region]
         is_met = atom.is_true(witness)
         inside = witness if is_met else self._solver.satisfying_values(*atoms, atom)

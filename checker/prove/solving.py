@@ -162,6 +162,7 @@ class Solver:
             raise UndecidedError("the time is used up")
 
     def _solve(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
+        """Return values that satisfy `frames` and `further`, or None. Raises UndecidedError."""
         self.check_time()
         self._solver.push()
         try:

@@ -237,7 +237,7 @@ class LazySeen:
 
     @property
     def is_retired(self) -> bool:
-        """Whether the view calls the range sealed. Like `Seen`, no comparison reads this."""
+        """Whether the view lists the range as sealed. As in `Seen`, comparisons ignore this."""
         block = metadata_of(self.front.view, TOPIC).ranges.get(RANGE)
         return block is not None and block.state is State.SEALED
 
@@ -316,7 +316,7 @@ MOST_LISTINGS = 1 << 10
 
 
 def cached_listing(view: View, _topic: object = TOPIC) -> Listing:
-    """Return the segments that a view lists, with caching.
+    """Return the segments that a view lists for the single range `RANGE`, with caching.
 
     All segment ids are concrete, so sorting them does not fork the execution path.
     """

@@ -331,7 +331,7 @@ class _FrontendFields:
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
     def any_sequence(self, draw: Draw) -> Sequence | None:
-        """Return the frontend's next segment number, at most one past the last segment, or None."""
+        """Return a next segment number or None; it skips none if that invariant is assumed."""
         is_kept = self.cast.assumes(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
@@ -528,27 +528,32 @@ def _draw_before_plan(state: StepState) -> None:
 
 
 def _draw_before_batch_reply(state: StepState) -> None:
+    """Draw the state before a batch's answer arrives: an answered batch, and a frontend."""
     state.parts["f1.1"] = state.cast.any_answered_batch("f1.1", state.pick_segment(), state.entries)
     state.add_frontend()
 
 
 def _draw_before_batch_loss(state: StepState) -> None:
+    """Draw the state before a batch is lost: a batch under way, and a frontend."""
     state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", state.pick_segment(), state.entries)
     state.add_frontend()
 
 
 def _draw_before_append(state: StepState) -> None:
+    """Add to `state` an arbitrary sent batch, its segment's copies and another message."""
     place = state.segment_seq()
     state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", segment_of(place), state.entries)
     state.add_other_message(place, state.add_copies(place))
 
 
 def _draw_before_fence_arrives(state: StepState) -> None:
+    """Add to `state` an arbitrary fence, its segment's copies and another message."""
     state.add_fence(state.segment_seq())
     state.add_other_message(state.segment_seq(), state.add_copies(state.segment_seq()))
 
 
 def _draw_before_fence_sent(state: StepState) -> None:
+    """Add to `state` an arbitrary frontend that has no fence under way for the step's segment."""
     state.add_frontend()
     state.parts[f"f1/s{state.segment_seq()}"] = None
 
@@ -559,6 +564,7 @@ def _draw_before_fence_fault(state: StepState) -> None:
 
 
 def _draw_before_seal(state: StepState) -> None:
+    """Draw the state before a seal: a fenced primary, its answer under way, and a frontend."""
     copies = state.add_copies(state.segment_seq(), CLOSED_AT_THE_PRIMARY)
     assert copies is not None, "who has answered a fence is there"
     assert copies.primary.latch is not None, "and is closed"
@@ -579,15 +585,18 @@ def _draw_before_failover(state: StepState) -> None:
 
 
 def _draw_before_view_read(state: StepState) -> None:
+    """Set up `state` for a read of the control plane: f1 has one refresh left."""
     state.parts["f1.read"] = Reading(1)
 
 
 def _draw_before_view_install(state: StepState) -> None:
+    """Draw the state before a refresh ends: a frontend, and its read of an earlier view."""
     state.add_frontend()
     state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
 
 
 def _draw_before_recovery(state: StepState) -> None:
+    """Draw a recovering frontend and its last segment's copies; disable the step if it has none."""
     state.add_frontend()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])

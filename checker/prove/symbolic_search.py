@@ -298,7 +298,7 @@ class RegionSearch(breadth_first.Search):
         breaches: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
-        """Raise a step's error if this state can cause it; else record its first violation."""
+        """Raise a step's error if this state can cause it; else note a violation if none is yet."""
         for region, error in raised:
             if self.regions.intersect(inside, region) != NOWHERE:
                 raise error

@@ -233,12 +233,14 @@ def symbolic_bounds(world: AnySizes) -> Mapping[str, str]:
 
 
 def _with_threshold(value: Hashable, threshold: ByteSize) -> Hashable:
+    """Return a frontend with this segment size threshold, or any other value unchanged."""
     if not isinstance(value, Frontend):
         return value
     return replace(value, options=replace(value.options, segment_max_bytes=threshold))
 
 
 def _step_with_batches(step: Step, batches: Batches) -> Step:
+    """Return a copy of a step whose rule uses these batches, and may not split one."""
     return replace(step, rule=_forbid_batch_splits(_rebind(step.rule, batches)))
 
 
@@ -333,7 +335,7 @@ def _call_uncached(remembering: IdentityCached[..., object], *values: object) ->
 
 
 def symbolic_scope(scope: Scope) -> Scope:
-    """Return a scope without its expected size and findings, which displays logs by batch."""
+    """Return a copy of a scope that displays logs by batch, and expects no size or findings."""
 
     def show(parts: Parts) -> Parts:
         return scope.show({name: collapse_batches(value) for name, value in parts.items()})

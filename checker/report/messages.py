@@ -372,7 +372,7 @@ class _MessageLog:
             yield _note(broker, f"{CHANGES[call]} its copy of {_brief(segment)}{held}")
 
     def _primary_of(self, segment: SegmentId, front: str) -> str:
-        """Return a segment's primary as `front`, or else the control plane, lists it."""
+        """Return a segment's primary by `front`'s view, else the control plane, else `primary`."""
         values = (state.get(name) for name in (front, "control") for state in self._states)
         views = (each.view if isinstance(each, Frontend) else each for each in values)
         listed = (merged(each).segments.get(segment) for each in views if isinstance(each, View))

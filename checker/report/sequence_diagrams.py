@@ -27,7 +27,7 @@ def diagram_of_trace(model: Model, trace: Trace, hole: Hole | None = None) -> Se
 
 
 def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagram:
-    """Return the sequence diagram of some steps. If they have no message, `scope` is its lane."""
+    """Return the sequence diagram of some steps; without messages, its only lane is `scope`."""
     names = sorted({who for it in steps for one in it.messages for who in one.participants})
     lanes = dict.fromkeys(name for lane in LANES for name in names if re.fullmatch(lane, name))
     return SequenceDiagram(tuple(lanes) or (scope,), steps)

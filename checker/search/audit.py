@@ -167,7 +167,7 @@ class CallAuditor:
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
     ) -> None:
-        """Record an error of this `kind` if two results differ in value or in nested types."""
+        """Record a `kind` error if `second` is given and differs from `first` in value or types."""
         if second is None or (
             first == second and contract.nested_types(first) == contract.nested_types(second)
         ):
@@ -461,6 +461,7 @@ class _AuditWalk:
         return tuple(cast("list[int]", numbers)) if None not in numbers else None
 
     def _try_value_id(self, who: str, part: str, value: Hashable) -> int | None:
+        """Return a value's id; if computing it raises, record a complaint and return None."""
         asked = f"{who}: the value of {part}"
         try:
             return cast(
@@ -506,6 +507,7 @@ def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
     """Wrap a predicate to raise ModelError if it fails or does not return a bool."""
 
     def ask(*values: Hashable) -> bool:
+        """Call the model's predicate, and require that its result is a bool."""
         return tables.require_bool(who, contract.call_model_function(who, function, *values))
 
     return ask

@@ -85,7 +85,7 @@ def why_not_cached(error: OSError) -> str:
 
 
 def remove_abandoned_files(folder: Path) -> None:
-    """Remove the partly written cache files that killed processes left behind."""
+    """Remove the partly written cache files that are older than `STALE` seconds."""
     for part in folder.glob(f"*{PART}"):
         with suppress(OSError):
             if part.stat().st_mtime < time.time() - STALE:

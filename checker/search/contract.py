@@ -376,5 +376,5 @@ def quoted_labels(outcomes: Sequence[Outcome]) -> str:
 
 
 def is_power_of_two(count: int) -> bool:
-    """Return whether a count is 1, 2, 4, 8..."""
+    """Return whether a count is 1, 2, 4, 8 and so on; also True for 0."""
     return count & (count - 1) == 0

@@ -159,6 +159,7 @@ def _subfolder(model: Model, options: Options) -> Path | None:
 
 
 def _read_checkpoint(model: Model, options: Options) -> Checkpoint | None:
+    """Return the checkpoint to resume from, or None; warn if resuming is asked and none exists."""
     folder = _subfolder(model, options)
     if folder is None or not options.resume:
         return None
@@ -183,7 +184,7 @@ def _run_compiled(
     from malachi_model.checker.search.compiled.search import counterexample_of  # noqa: PLC0415 - large worlds only
 
     try:
-        _resume(run, options, most, state)
+        _set_up_checkpoints(run, options, most, state)
         run.run(goes_on=state is not None)
         report = finish_and_report(
             run.tables,
@@ -230,7 +231,9 @@ def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
     return Compiled(begun, options.workers, options.warn, budget)
 
 
-def _resume(run: "Compiled", options: Options, most: int, state: Checkpoint | None) -> None:
+def _set_up_checkpoints(
+    run: "Compiled", options: Options, most: int, state: Checkpoint | None
+) -> None:
     """If checkpoints are on, restore the search from `state`, if any, and enable new ones."""
     model = run.tables.model
     folder = _subfolder(model, options)

@@ -286,6 +286,7 @@ class FairRuns:
         return []
 
     def _path_from_parents(self, state: int, came: dict[int, int]) -> list[int]:
+        """Return the edges that lead to `state`; `came` has the edge into each visited state."""
         way: list[int] = []
         while came[state] >= 0:
             way.append(came[state])
@@ -338,6 +339,7 @@ def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> Goa
     }
 
     def reached(*values: object) -> bool:
+        """Return whether the goal is reached, or the state is one that a finding excuses."""
         return goal.reached(*values) or any(is_in(*values) for is_in in traps.values())
 
     found = _check_goal(graph, name, replace(goal, reached=reached, but_for=()))
@@ -389,6 +391,7 @@ def _goal_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray:
 
 
 def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | None:
+    """Return a flag per state for whether the goal is required there; None if it always is."""
     if goal.owed is None:
         return None
     return graph.flags_where(f"the progress goal {goal.name}", goal.owed, goal.reads)

@@ -144,7 +144,7 @@ class Report:
 
     @property
     def failures(self) -> tuple[str, ...]:
-        """One sentence for each failure of the model, broken invariants first."""
+        """A sentence for each broken invariant, or else, if finished, for each other failure."""
         said = [f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"]
         if self.verdict == "unfinished" or said:
             return tuple(said)

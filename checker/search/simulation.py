@@ -173,6 +173,7 @@ class WalkShrinker:
         return self._law is not None and not self._law.holds_in(row)
 
     def _is_broken_by_move(self, row: Row, choice: Choice) -> bool:
+        """Return whether this move from `row` is recorded to break the step invariant at hand."""
         if not isinstance(self._broken, StepLaw):
             return False
         reads = self._monitor.tables.step_reads[choice[0]]
@@ -196,7 +197,7 @@ class AcyclicRun:
         self._places = {self.row: 0}
 
     def take_move(self, choice: Choice) -> None:
-        """Take the chosen step and outcome from the current state."""
+        """Take the chosen step and outcome; if that revisits a state, drop the cycle."""
         self.row = state_after(self.row, self.entries, choice)
         self.entries = self._successors.outcomes_in(self.row, self.entries, choice[0])
         self.choices.append(choice)
@@ -339,7 +340,7 @@ class _RandomWalker:
     def _violation_at(
         self, row: Row, entries: Entries, step: int | None, run: list[Choice]
     ) -> FailingWalk | None:
-        """Return the violation in or right after the state `row`, which `run` leads to, or None."""
+        """Return a violation in the state `row` or in a step from it; `run` leads to `row`."""
         law = self.monitor.state_violation(row, step)
         if law is not None:
             return FailingWalk(law, run)

@@ -170,6 +170,7 @@ class _Tarjan:
         self._closed = 0
 
     def run(self) -> "array[int]":
+        """Return each node's strongly connected component; negative outside the region."""
         for node, is_inside in enumerate(self._region):
             if is_inside and not self._low[node]:
                 self._visit_from(node)

@@ -216,6 +216,7 @@ class ClosedTables(Tables):
         exchanges[0].known[part].append(own)
 
         def id_after_both(first: int, then: int) -> int:
+            """Return the value's id after the permutation `first`, then the symmetry `then`."""
             before = exchanges[first]
             known = self._declared[then][0].exchange.known[before.parts[part]]
             return known[before.known[part][own]]
@@ -279,6 +280,7 @@ class ClosedTables(Tables):
             raise self._asymmetry_error(by, step)
 
     def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
+        """Intern a step's outcomes, and also the renamed forms of each value that is new."""
         changes, closed = super()._intern_outcomes(index, outcomes), self.group.exchanges[0].known
         fresh = [
             (part, own)

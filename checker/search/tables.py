@@ -613,6 +613,7 @@ def wrong_guard_text(name: str, outcomes: Sequence[Outcome]) -> str:
 
 
 def _guard_cache(step: Step) -> GuardCache | None:
+    """Return a new, empty cache for the results of a step's guard; None if it has no guard."""
     if step.guard is None:
         return None
     return GuardCache(key_getter([step.reads.index(part) for part in step.guard.reads]), {})

@@ -346,6 +346,7 @@ def all_shortest_traces(model: Model, trace: Trace, most: int) -> tuple[Trace, .
 
 
 def _states_at_depth(graph: StateGraph, depth: int) -> range:
+    """Return the numbers of the states whose shortest path has `depth` steps."""
     ends = [*graph.layers[1:], len(graph.rows)]
     return range(graph.layers[depth], ends[depth])
 

@@ -70,7 +70,7 @@ class VerdictCache:
         return None
 
     def note_calls(self, name: str) -> None:
-        """Store under `name` which watched functions have run, whatever else has changed."""
+        """Cache under `name` which watched functions have run; a failed write is ignored."""
         with suppress(OSError):
             write_verdict(fingerprints.digest(name), frozenset(self._ran), result=True)
 
@@ -152,6 +152,7 @@ def track_call(function: FunctionType, body: str, ran: set[str]) -> Callable[[],
         vars(function).pop("__signature__", None)
 
     def first_call(*values: object, **named: object) -> object:
+        """Note that the function has run, stop tracking it, and call it."""
         ran.add(body)
         restore()
         return function(*values, **named)
@@ -185,7 +186,7 @@ def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - wha
 
 
 def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
-    """Store a result in the cache. Raises OSError if that fails.
+    """Cache a result, keeping a key's `MOST_VERSIONS` newest ones. Raises OSError if that fails.
 
     If two processes write at once, the later one wins.
     """

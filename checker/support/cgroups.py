@@ -26,7 +26,7 @@ def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
 
 
 def _group_folders(controller: str, root: Path) -> Iterator[Path]:
-    """Yield the folders of this process's control groups and of their ancestors."""
+    """Yield the possible folders of this process's cgroups for a controller, with ancestors."""
     with suppress(OSError, ValueError):
         for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
             _number, controllers, path = line.split(":", 2)

@@ -92,7 +92,7 @@ def rereadable_path(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """Read a file as text with LF line ends. Raises UnreadableError if that fails or it is big."""
+    """Read a text file with LF line ends. Raises UnreadableError, also above `longest` bytes."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)

@@ -551,7 +551,7 @@ def start_error(error: StartError, summary: Summary | None = None) -> CommandErr
 def play_scenarios(
     asked: RunOptions, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
-    """Play the scenarios, on `bench` or in workers; yield each one's index and result."""
+    """Play the scenarios on `bench`, or close it and use workers; yield each index and result."""
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):

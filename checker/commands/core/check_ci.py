@@ -71,6 +71,7 @@ def junit_report(
 
 
 def _invariant_test(scope: Scope, report: Report, law: LawReport) -> TestCase:
+    """Return the JUnit test case for one invariant in one scope: passed, failed or skipped."""
     case, trace = junit_case(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
         text = (

@@ -331,7 +331,7 @@ def names_line(heading: str, names: Sequence[str]) -> str:
 
 
 def wrap_sentence(text: str, indent: str = "") -> str:
-    """Wrap a sentence at `WIDTH` with a hanging indent, without splitting names or commands."""
+    """Wrap a sentence at `WIDTH` with a hanging indent; no break after `malachi-model `."""
     first, command, rest = text.partition("malachi-model ")
     glued = first + f"{command}{rest}".replace(" ", "\0")
     return fill(

@@ -247,7 +247,7 @@ class CheckRun:
         return tuple(scopes)
 
     def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return the small scopes to search in parallel; none unless several can use the cache."""
+        """Return the small scopes to search in parallel; none if only one, or without the cache."""
         moderate = [each for each in scopes if each.is_moderate and self.can_use_cache]
         return moderate if len(moderate) > 1 else []
 
@@ -340,14 +340,14 @@ class CheckRun:
                     return
 
     def show_first_violation(self, found: tuple[Scope, Report]) -> None:
-        """Print a counterexample to standard error, once, unless the report is about to follow."""
+        """Print the first counterexample to standard error, unless the report follows at once."""
         if not (self.is_violation_shown or self.is_fail_fast or self.is_named) and found[1].trace:
             self.is_violation_shown = True
             said = "an invariant is broken. The search goes on; Ctrl-C or -x ends it here."
             complain(said, check_report.first_violation_lines(*found))
 
     def should_check(self, scope: Scope) -> bool:
-        """Return whether a scope has a report already, or no violation cancels its search."""
+        """Return whether to check a scope: not if it lacks a report and a violation cancels it."""
         is_dropped = self.is_fail_fast or scope.name in self.overgrown
         return scope.name in self.ahead or not (is_dropped and self.is_broken)
 
@@ -375,7 +375,7 @@ class CheckRun:
             self.judge_random_runs(random_runs.sum_tallies(self.tallies))
 
     def judge_random_runs(self, tally: "Tally") -> "Sampled":
-        """Store and return the result of all random runs; search one that fails as a scope."""
+        """Store and return the random runs' result; shrink a failing run and search it again."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         sampled = random_runs.Sampled(random_runs.REPAIRED, tally, tally.runs == len(self.seeds))
@@ -432,7 +432,7 @@ class CheckRun:
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
     def check_scope(self, scope: Scope) -> bool:
-        """Search a scope; store its result, and record or print it if asked. False means stop."""
+        """Search a scope; store, record or print its result; return whether the run may go on."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)

@@ -121,7 +121,7 @@ class ClusterOptions:
 
     @property
     def count(self) -> int:
-        """The number of seeds to run."""
+        """The number of seeds to run. Raises CommandError if several are to be logged."""
         is_written = self.events is not None or self.history is not None
         if is_written and self.runs not in {None, 1}:
             raise CommandError("--events and --history hold one run: leave out --runs")
@@ -401,7 +401,7 @@ def count_unplayed(asked: ClusterOptions, campaign: Campaign) -> int:
 def play_locally(
     asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show | None
 ) -> None:
-    """Play the seeds in this process, add the results to `campaign`, and write any logs."""
+    """Play the seeds here until `should_stop`; add the results to `campaign`; write any logs."""
     due = sum(each.runs for each in asked.ranges)
     for seeds in asked.ranges:
         own = Campaign(campaign.members, campaign.shape)
@@ -429,7 +429,7 @@ class SeedJob:
         return str(self.seeds)
 
     def play(self, show: Show) -> Campaign:
-        """Play the seeds and return the results. The frontend implementations are not included."""
+        """Play the seeds and return the campaign, with its frontend implementations removed."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with infrequent_gc():
@@ -484,7 +484,7 @@ def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None
 def build_report(
     asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds; unless `is_hurried`, shrink and save those shown in full."""
+    """Return the report on all seeds; unless `is_hurried`, shrink and save failures shown fully."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10

@@ -316,7 +316,7 @@ def show_report(group: FileGroup, outcome: JudgeOutcome, form: Format) -> Exit:
 
 
 def show_empty_report(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:
-    """Report an error for files of unknown kinds, and print an empty JSON report of event logs.
+    """Report an error for each file of unknown kind, and print an empty JSON event log report.
 
     A script that expects the report of an event log then gets one even if the log is empty.
     """
@@ -370,7 +370,7 @@ def judge_and_show_all(
 
 
 def total_line(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
-    """Return the last line after several reports, which also names the files that got none."""
+    """Return the closing line: how many reports passed, and which inputs were not judged."""
     names = dict.fromkeys("files in " * is_folder(each.path) + each.name for each in unjudged)
     rest = f"; not judged: {', '.join(names)}" if names else ""
     return printable(cut_middle(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))

@@ -282,7 +282,7 @@ def format_values(numbers: Mapping[str, int]) -> str:
 
 
 def _merge_batches(parts: Parts) -> Parts:
-    """Return a state for display, with the consecutive records of each batch shown as one."""
+    """Return a state formatted for display, with each batch's consecutive records shown as one."""
     return format_one_range({name: collapse_batches(value) for name, value in parts.items()})
 
 

@@ -99,7 +99,7 @@ def prepare_run(
 
 
 def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
-    """Return all mutants; raise an error if the tests are missing or a name is unknown."""
+    """Return all mutants, selected or not; raise if tests are missing or a name is unknown."""
     relevant_test_files(ROOT)
     mutants = mutants_of(ROOT / "reference")
     for name in plan.names:
@@ -135,7 +135,7 @@ def exit_code_for(result: mutation_run.MutantScore) -> Exit:
 
 
 def is_conclusive(result: mutation_run.MutantScore) -> bool:
-    """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
+    """Return whether a mutant was killed, or else none raised and none is a new survivor."""
     return bool(result.with_verdict("killed")) or not (
         result.with_verdict("raised") or result.new_survivors()
     )

@@ -219,7 +219,7 @@ class SharedRun(check_run.CheckRun):
         return check_run.CheckRun.records(self) if self.own_records is None else self.own_records
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
-        """Connect to any scheduler, split the large scopes into parts, and run all searches."""
+        """Connect to any scheduler, split the large scopes unless sharded, and run all searches."""
         with ExitStack() as stack:
             if self.address is not None:
                 self.scheduler = stack.enter_context(connect_scheduler(self.address))

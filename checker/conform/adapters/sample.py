@@ -180,7 +180,7 @@ def serve(
     shown: Callable[[Any], Message | Written],
     loaded: Callable[[Message], Any] | None = None,
 ) -> None:
-    """Serve messages until `bye`. `shown` gives a broker's state; `loaded` builds one from it.
+    """Serve messages until `bye`. `shown` gives a frontend's state; `loaded` builds a frontend.
 
     Brokers are immutable, so a fork only stores the same broker under a second name.
     """
@@ -210,7 +210,7 @@ def serve(
 def answer_call(
     call: Call, brokers: dict[str, Any], message: Message, shown: Callable[[Any], Message | Written]
 ) -> Message:
-    """Execute a call, store the new broker in `brokers`, and return the answering message.
+    """Execute a call, store the frontend's new state in `brokers`, and return the answer.
 
     A ValueError becomes a crash message of the kind `argument`.
     """
@@ -399,7 +399,7 @@ def apply_command(view: Message, command: Tag, now: int) -> Message:
 
 
 def send_command(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Send a command to the control plane; return the broker with its new view, and the reply."""
+    """Send a command to the control plane; return the frontend with its new view, and the reply."""
     command = Tag(tag, args)
     answer = effects.ask("command", {"command": command})
     match answer["view"]:
@@ -453,13 +453,13 @@ def with_at_least(entries: Message, key: Any, floor: int) -> Message:  # noqa: A
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
-    """Return the broker with `head` as a range's head, and the next sequence number above it."""
+    """Return the frontend with `head` as a range's head, and its next sequence number above it."""
     sequences = with_at_least(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
 
 def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
-    """Return the broker with the active segment from its view cached as the range's head.
+    """Return the frontend with its view's active segment cached as the range's head.
 
     Return None if the view lists no active segment that has replicas.
     """
@@ -474,7 +474,7 @@ def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 
 
 
 def ensure_head(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # or an error
-    """Return the broker with a cached head (the segment it appends to) for a range, or an error.
+    """Return the frontend with a cached head (the segment to append to) of a range, or an error.
 
     If it has no head, it adopts the active segment in its view or registers a new segment.
     """
@@ -501,7 +501,7 @@ def ensure_head(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa
 
 
 def route_records(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # groups, or an error
-    """Group the records by the range of their key, or return an error if one has no range."""
+    """Group the records by their key's range; return an error for an unknown topic or no range."""
     topic, view = args["topic"], broker.view
     if topic not in view["topics"]:
         return error("no_such_topic")
@@ -623,7 +623,7 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 
 
 def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """Return the broker after it learns that someone else sealed a segment at `end`.
+    """Return the frontend after it learns that someone else sealed a segment at `end`.
 
     Nothing changes unless the broker appends to that segment or is due to fence it.
     """
@@ -647,7 +647,7 @@ def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Messa
 
 
 def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """Return the broker after a segment is sealed: the range's next offset is now `end`.
+    """Return the frontend after a segment is sealed: the range's next offset is now `end`.
 
     The broker no longer appends to that segment, and no longer has to roll it.
     """
@@ -657,7 +657,7 @@ def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int
 
 
 def drop_roll(broker: Broker, roll: Message) -> Broker:
-    """Return the broker after it drops a pending roll and stops waiting for its fence."""
+    """Return the frontend after it drops a pending roll and stops waiting for its fence."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     rolling = drop_entry(broker.rolling, range_id, "segment_id", segment_id)
     fencing = drop_entry(broker.fencing, range_id, "segment_id", segment_id)
@@ -689,13 +689,13 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
 
 
 def is_sealed(broker: Broker, segment_id: Any) -> bool:  # noqa: ANN401 # an id
-    """Return whether the broker's view lists a segment as sealed."""
+    """Return whether the frontend's view lists a segment as sealed."""
     listed = broker.view["segments"].get(segment_id)
     return listed is not None and listed["state"] == "sealed"
 
 
 def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Seal a segment after its fence; just drop the roll if it is already sealed or is gone."""
+    """Seal a segment after its fence; only drop the roll if the segment is sealed or gone."""
     if is_sealed(broker, args["roll"]["segment_id"]):
         return drop_roll(broker, args["roll"]), OK
     recorded, reply = record_seal(broker, args, effects)
@@ -747,7 +747,7 @@ def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broke
 
 
 def is_awaited(broker: Broker, range_id: Any, args: Message) -> bool:  # noqa: ANN401 # an id
-    """Return whether the broker awaits a range's fence, sent less than `window` ms ago."""
+    """Return whether the frontend awaits a range's fence, sent less than `window` ms ago."""
     mark = broker.fencing.get(range_id)
     return mark is not None and args["now"] - mark["sent_at"] < args["window"]
 
@@ -813,7 +813,7 @@ def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker,
 
 
 def open_broker(_broker: Broker | None, args: Message, _effects: Effects) -> tuple[Any, Any]:
-    """Create a broker with the given options and view."""
+    """Create a frontend with the given options and view. Raises ValueError for bad options."""
     if not args["brokers"] or args["replication_factor"] < 1 or args["segment_max_bytes"] < 1:
         raise ValueError("brokers, replication_factor and segment_max_bytes must not be empty")
     return Broker(args, only_vnode(args["view"]), {}, {}, {}, {}, {}), OK
@@ -883,7 +883,7 @@ def wrap_committed(committed: Message) -> Table:
 
 
 def wrap_rolling(rolling: Message) -> Table:
-    """Wrap the broker's pending rolls so that `write` encodes them as a map."""
+    """Wrap the frontend's pending rolls so that `write` encodes them as a map."""
     return Table({one: wrap_roll(each) for one, each in rolling.items()})
 
 
@@ -899,7 +899,7 @@ def wrap_view(view: Message) -> Message:
 
 
 def report_state(broker: Broker) -> Message:
-    """Return a broker's whole state in the form that is sent to the harness."""
+    """Return a frontend's whole state in the form that is sent to the harness."""
     return {
         "offsets": encode_cached(broker.offsets, Table),
         "heads": encode_cached(broker.heads, Table),
@@ -913,7 +913,7 @@ def report_state(broker: Broker) -> Message:
 
 
 def load_broker(message: Message) -> Broker:
-    """Create a broker in the state that a `load` message gives."""
+    """Create a frontend in the state that a `load` message gives."""
     state = message["state"]
     names = ("view", "offsets", "heads", "sequences", "rolling", "fencing")
     return Broker(message["options"], *[state[name] for name in names])
@@ -926,7 +926,7 @@ def active_range_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[
 
 
 def pending_rolls(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the broker's pending rolls: the segments that it still has to close."""
+    """Return the frontend and its pending rolls: the segments that it still has to close."""
     return broker, [wrap_roll(roll) for _, roll in sorted(broker.rolling.items())]
 
 
@@ -943,7 +943,7 @@ def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def key_position(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return a key's position in a keyspace of the given size, by this broker's own hash."""
+    """Return a key's position in a keyspace of the given size, by this frontend's own hash."""
     return broker, hash_position(args["key"], args["size"])
 
 

@@ -140,7 +140,7 @@ class ScenarioPlayer:
         raise self._trouble
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
-        """Play a scenario; return its result and a line naming adapter and level. May skip."""
+        """Play a scenario, or skip its test; return its result and the adapter's name and level."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")

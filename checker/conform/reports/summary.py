@@ -216,7 +216,7 @@ class FailureGroup:
 
     @property
     def crash_messages(self) -> tuple[str, ...]:
-        """The first few distinct exception texts of the broker, then a count of the rest."""
+        """The frontend's first few distinct exception texts, then a count of the rest."""
         findings = (each.failure.finding for each in self.shown if each.failure is not None)
         texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
         more = len(texts) - CRASHES

@@ -75,7 +75,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
-    """Yield a title for each failure cause and, unless `is_short`, its clause and details."""
+    """Yield each failure cause's title, with its advice if `is_short`, or else its details."""
     if not summary.causes:
         return
     yield f"{causes_line(summary)}:"
@@ -109,7 +109,7 @@ def untested_lines(summary: Summary) -> tuple[str, ...]:
 
 
 def missing_calls_phrase(results: list[ScenarioResult]) -> str:
-    """Return a phrase for what the adapter lacks: certain calls, or room for more brokers.
+    """Return a phrase for what the adapter lacks: certain calls, or room for more frontends.
 
     If there are many, it names their profiles (groups of calls).
     """

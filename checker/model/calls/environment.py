@@ -454,7 +454,7 @@ def append_to_log(
     *,
     is_forced: bool = False,
 ) -> tuple[Backend, ReplicateReply]:
-    """Append a batch unless fenced and not `is_forced`; return the environment and reply."""
+    """Append a batch, past a fence only if `is_forced`; return the environment and the reply."""
     log = world.logs.get(segment_id) or Log(base)
     if is_forced:
         longer = store.append_past_latch(log, records)

@@ -126,7 +126,7 @@ def intercept_calls(rules: Rules, make: Make) -> Rules:
 
 
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Return `rules` with each frontend call passing its `Event`, unnamed, to `listener`."""
+    """Return `rules`, changed to give `listener` each call's `Event`, without a frontend's name."""
 
     def run_unobserved(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks

@@ -512,7 +512,7 @@ class Rules(Calls):
 
 
 def with_changes(rules: Rules, changes: Changes) -> Rules:
-    """Return a copy of `rules` with the replacements in `changes` applied."""
+    """Return a copy of `rules` in which each function in `changes` wraps the rule of its name."""
     found: dict[str, Any] = {"around": rules.around}
     for name, change in changes.items():
         if name in COMPOSITE:

@@ -41,7 +41,7 @@ def read_with_full_limit(turn: CallContext, args: Mapping[str, Any]) -> object:
 
 
 def read_without_waiting(turn: CallContext, args: Mapping[str, Any]) -> object:
-    """Run `read_consume` like a broker that does not wait for ancestor ranges to recover.
+    """Run `read_consume` like a frontend that does not wait for ancestor ranges to recover.
 
     That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
     """
@@ -96,7 +96,7 @@ class Deviation:
 
     @property
     def run(self) -> Run:
-        """The function that runs the call with the broker's wrong behaviour."""
+        """The function that runs the call with the frontend's wrong behaviour."""
         return RULES[self.call, self.rule]
 
 
@@ -170,7 +170,7 @@ def parse_entries(term: terms.Term) -> tuple[Deviation, ...]:
 
 
 def parse_deviation(term: terms.Term, name: str) -> Deviation:
-    """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
+    """Decode one entry of `deviations.json`, the table of a frontend's known mismatches."""
     found = fields(term, name)
     terms.check_known_fields(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {

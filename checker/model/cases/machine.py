@@ -293,7 +293,7 @@ def refresh(
 def put_cache(
     turn: CallContext, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
-    """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
+    """[RFR-1] Install the control plane's state, with the vnodes in `blank` left empty."""
     view = without_vnodes(turn.authority, blank)
     turn.front = turn.machine.rules.put_cache(turn.front, view, unreachable)
     return Ok()
@@ -534,7 +534,7 @@ class CaseCaller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> MadeCall:
-        """Return a `MadeCall` for an action run outside `call`; it is not added to `called`."""
+        """Return a `MadeCall` for an action that bypassed `self.call`; `called` is unchanged."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)

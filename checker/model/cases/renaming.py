@@ -83,7 +83,7 @@ def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], c
 def make_renamer(
     options: Options, keyspace_size: int, names: Mapping[str, str]
 ) -> Callable[[Any], Any]:
-    """Return a function that renames every key and every broker inside a value."""
+    """Return a function that renames a value's brokers, and fits record keys to the real hash."""
     known: dict[int, tuple[object, object]] = {}
 
     def rename(value: Any) -> Any:  # noqa: ANN401 # any value

@@ -279,7 +279,7 @@ def _snapshot_steps(played: Sequence[RunStep]) -> dict[int, int]:
 
 
 def _without_times(term: Term) -> Term:
-    """Return a recorded state without its timestamps, so that states can be compared."""
+    """Return a recorded state with its timestamps dropped or reduced to whether they are set."""
     match term:
         case dict():
             return {

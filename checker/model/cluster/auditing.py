@@ -39,14 +39,14 @@ class Service:
         """The fewest brokers that have to come back, so that all can be served."""
 
     def _can_place(self, down: frozenset[Broker]) -> bool:
-        """Return whether brokers outside `down` exist, on enough racks to place a segment."""
+        """Return whether some brokers are not in `down`, on enough racks to place a segment."""
         options = self.setup.options
         live = [each for each in options.brokers if each not in down]
         racks = {options.broker_attributes.get(each, Map()).get("rack") for each in live}
         return bool(live) and len(racks) >= (options.min_domains or 0)
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
-        """Return whether placement works without `down`, and all data has a sound majority."""
+        """Return whether, without `down`, placement works and data and wipes keep majorities."""
         if any(2 * len(down.intersection(it.replicas)) >= len(it.replicas) for it in self._wipes):
             return False  # [REP-24] the name of a deleted topic waits for its head's replicas
         return self._can_place(down) and all(
@@ -81,7 +81,7 @@ class Service:
         yield "things settle"
 
     def lines_before_reads(self) -> Lines:
-        """Yield the lines that restart the brokers needed for reads, and then demand service."""
+        """Yield script lines that fail over, restart needed brokers, recover and demand service."""
         if self.needed and self._can_write():  # the failover meets the state that the run has left
             yield f"{self.setup.frontends[0]} fails over"
         yield from (f"{each} comes back" for each in self.needed)

@@ -83,7 +83,7 @@ class Act(NamedTuple):
     """Whether the open search tries it too, and not only the random runs."""
 
     def lines(self, now: Situation) -> Lines:
-        """Return the script lines with which the act can begin now."""
+        """Return the lines that can begin the act now; none in a search unless `is_searched`."""
         return now.by_each_frontend(self.offers(now) if now.is_wide or self.is_searched else ())
 
 
@@ -105,6 +105,7 @@ def act(
     """
 
     def register(function: Function) -> Function:
+        """Register the function as an act and a message; `F` in the phrase is a frontend."""
         pattern = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
         ACTS[function.__name__] = Act(pattern, kind, offers or (lambda _: [phrase]), is_searched)
         return message(function)
@@ -292,7 +293,7 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Send a broker an order: by `send` if atomic or `setup.is_joined`, else by `later`."""
+        """Send a broker an order; it may arrive late unless the act is atomic or `is_joined`."""
         if self.setup.is_joined or self.is_whole:
             self.send(task, *given, **named)
         else:
@@ -366,7 +367,7 @@ class Cluster:
             self.say(phrase)
 
     def report_reply(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
-        """Report the reply to the request `what` to the observer; return if it is a success."""
+        """Report the reply to the request `what` to the observer; return whether it succeeded."""
         error = error_of(reply)
         self.report(facts.Responded(what, error, is_overlapped))
         if error:
@@ -563,7 +564,7 @@ class Cluster:
     def fence_copy(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
-        """Fence a broker's copy for `who`; return its end and size (as if empty, if damaged)."""
+        """Let `who` fence a broker's copy; return its end and size. A damaged one seems empty."""
         held = self.copies(segment_id).get(broker)
         log, end, size = calling.fence_copy(self.rules.fence, held, start)
         self.set_copy("fence", segment_id, broker, log)
@@ -610,7 +611,7 @@ def segment_entry(view: View, segment_id: SegmentId) -> Segment | None:
 
 
 def with_opening_time(view: View, segment_id: SegmentId, now: Millis) -> View:
-    """Return the view with a new segment's opening time set to `now`.
+    """Return the view with a listed segment's opening time set to `now`, unless it has one.
 
     The control plane's rules have no clock, and give every segment the time 0.
     """

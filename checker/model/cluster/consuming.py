@@ -55,6 +55,7 @@ Paging = Callable[[RangeId, ConsumeCursor], Answers]
 
 
 def _consume_lines(now: Situation) -> Lines:
+    """Yield the possible script lines in which a consumer reads through a frontend."""
     yield f"{CONSUMER} reads through F"
     for topic, consumer, how in product(now.either((), now.topics), CONSUMERS, WAYS_TO_READ):
         yield f"{consumer} reads{how}{topic_suffix(topic, 'in')} through F"
@@ -106,6 +107,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
     """Read every range and its ancestors page by page, from the start."""
 
     def history_pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        """Yield the pages of a range's history from its start, until the end or a refusal."""
         cursor: HistoryCursor = START
         while True:
             page = _call_read(cluster, "stream_history", range_id, cursor, PAGE)
@@ -123,6 +125,7 @@ def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
     def whole_history(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        """Yield a range's whole history as one page, or else the refusal."""
         reply = _call_read(cluster, "read_history", range_id)
         yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
 
@@ -208,6 +211,7 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
     asked: list[Asked] = []
 
     def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+        """Read from a store and note the request; fail once a call without a budget never ends."""
         is_endless = not given and len(asked) >= cluster.setup.most_pages  # no budget ends it
         got = (
             Failed("endless")

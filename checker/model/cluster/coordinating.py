@@ -37,6 +37,7 @@ def _stoppable_brokers(now: Situation) -> list[Broker]:
 
 
 def _stop_primary_lines(now: Situation) -> Iterable[str]:
+    """Return the possible script lines in which a primary stops and a frontend fails over."""
     primaries = {each for _, one in now.heads for each in one.replica_set[:1] if each in now.live}
     chosen = now.either(_stoppable_brokers(now)[:1] if now.heads else (), sorted(primaries))
     return (f"{each} stops and F fails over" for each in chosen)
@@ -199,6 +200,7 @@ def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced:
 
 
 def _seal_orphans_lines(now: Situation) -> Lines:
+    """Yield the line that looks for orphaned fences if a head is fenced; always in a random run."""
     if now.is_wide or any(log.fenced for it, _ in now.heads for log in now.copies(it).values()):
         yield "F looks for orphaned fences"
 
@@ -209,6 +211,7 @@ def seal_orphans(cluster: Cluster) -> None:
     metadata, tails, shut = refreshed_metadata(cluster), list[Tail](), list[SegmentId]()
 
     def probe(segment_id: SegmentId, primary: Broker) -> tuple[Offset, ByteSize] | None:
+        """Return a primary's end and size if it is fenced, fencing it first if rules say so."""
         shut.extend(_fence_primary_if_needed(cluster, segment_id, metadata.segments[segment_id]))
         held = cluster.copies(segment_id).get(primary)
         if not (probed := cluster.rules.probe(held)):
@@ -270,6 +273,7 @@ def refreshed_metadata(cluster: Cluster) -> Metadata:
 
 
 def _trace_seals(cluster: Cluster, plan: Plan) -> None:
+    """Add a phrase to the trace that says which segments a plan seals, and with which lengths."""
     seals = (each for each in plan if isinstance(each, SealSegment))
     said = ", ".join(f"{segment_name(each.segment_id)} with length {each.length}" for each in seals)
     cluster.say(f"{COORDINATOR} seals {said or 'nothing'}")

@@ -105,6 +105,7 @@ class Traced(Cluster):
         return run_call(self.plain, call, front, args, functions)
 
     def _record_event(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
+        """Record an event together with the current control plane and disks."""
         if self._moment.plane is not self.control or self._moment.copies is not self.disks:
             self._moment = Instant(self.control, self.disks)
         self._events.append(Happened(event, self._moment, also))

@@ -25,6 +25,7 @@ from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
 
 
 def _heal_lines(now: Situation) -> Lines:
+    """Yield the script line `F heals` if a sealed segment has a replica that is down."""
     if any(now.down.intersection(one.replica_set) for _, one in now.sealed):
         yield "F heals"
 
@@ -52,6 +53,7 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
 
 
 def _cut_overruns_lines(now: Situation) -> Lines:
+    """Yield `F cuts overruns` if a copy extends past its edge; always in a random run."""
     ends = ((one, log.end) for each, one in now.sealed for log in now.copies(each).values())
     if now.is_wide or any(end > (edge_of(one) or 0) for one, end in ends):
         yield "F cuts overruns"
@@ -100,7 +102,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether exactly one replica of a sealed segment is down, and a sound copy is live."""
+    """Return whether a full, sealed replica set has just one broker down, and a sound live copy."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor

@@ -394,6 +394,7 @@ def end_is_not_confirmed(it: Measured, _cluster: Cluster) -> bool:
 
 
 def _is_eof_below_edge(it: Served, cluster: Cluster) -> bool:
+    """Return whether a store answered `eof` below the sealed end that the frontend's view lists."""
     listed = _listed_segment(cluster.front.view, it.segment_id)
     is_empty = not isinstance(it.reply, Refusal | Records)
     return is_empty and listed is not None and it.offset < (edge_of(listed) or 0)
@@ -570,6 +571,7 @@ def _agree_on_topic(one: View, other: View, topic: TopicName | None) -> bool:
 
 
 def _topic_summary(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
+    """Return a topic's entry, its ranges with their segments, and its committed positions."""
     metadata = metadata_of(view, topic)
     blocks = {each: block for each, block in metadata.ranges.items() if each.topic == topic}
     ranges = {each: (block, _segment_layout(view, each)) for each, block in blocks.items()}
@@ -578,6 +580,7 @@ def _topic_summary(view: View, topic: TopicName) -> tuple[Hashable, object, obje
 
 
 def _has_wrong_key_bounds(view: View, log: View) -> bool:
+    """Return whether `view` lists a range that `log` lacks, or lists with other keys."""
     listed = vnodes.merged(log).ranges
     return any(
         each not in listed

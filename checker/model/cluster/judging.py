@@ -114,6 +114,7 @@ class _Judge:
         return self._known[verdict]
 
     def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
+        """Return the verdicts of the step's outcomes that lead to `after`, with holes excused."""
         ways = self._rules[step.name].outcomes_from([before[each] for each in step.reads])
         written = tuple(after[each] for each in step.writes)
         return [self.excuse_holes(each.move[2]) for each in ways if each.outcome.values == written]

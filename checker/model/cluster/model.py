@@ -80,6 +80,7 @@ def _is_actor_ready(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
 
 
 def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) -> bool:
+    """Return whether a fault is left in the budget, and the actor is ready for its next task."""
     return left > 0 and _is_actor_ready(own, *earlier)
 
 

@@ -217,7 +217,7 @@ def _sealed_refusal_cases(it: TurnedAway, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
 def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
-    """Yield a batch's segment, the range's closed one, and whether a registration was sent."""
+    """Yield a batch's segment, the segment known to be closed, and whether one was registered."""
     if closed := cluster.front.closed.get(it.segment_id.range_id):
         yield it.segment_id, closed[0], it.has_registered
 
@@ -275,6 +275,7 @@ def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.every_kind_of_read_refuses_an_unrecovered_range)
 def _unrecovered_read_cases(it: Read, cluster: Cluster) -> Cases:
+    """Yield whether the range that was read is unrecovered, and whether the read was refused."""
     yield it.range_id in cluster.front.unrecovered, isinstance(it.reply, Refusal)
 
 
@@ -423,7 +424,7 @@ def _removal_cases(it: Removed, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
 def _sweep_cases(it: Swept, _: Cluster) -> Cases:
-    """Return for each stored segment its entry, and if the sweep is unsure of it or deletes it."""
+    """Return for each stored segment: its entry, whether it is in doubt, whether it is deleted."""
     listed = it.metadata.segments
     return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
 
@@ -456,6 +457,7 @@ def _topic_version_cases(it: Counted, _: Cluster) -> Cases:
 
 @monitor_for(laws.no_command_lands_on_a_later_version)
 def _late_command_cases(it: Landed, _: Cluster) -> Cases:
+    """Yield a late command's version, the current version, and whether it was applied."""
     yield it.version, it.current, it.is_applied
 
 
@@ -487,6 +489,7 @@ def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.each_step_is_one_that_the_proof_allows, beside=REPAIRS, is_for_today=False)
 def _abstract_step_cases(it: Judged, cluster: Cluster) -> Cases:
+    """Return one case for each condition of the abstract log that this step must meet."""
     return ((each,) for each in abstract_steps(it, cluster))
 
 
@@ -495,6 +498,7 @@ def _listed_segments(view: View, range_id: RangeId) -> Listing:
 
 
 def _placement_of(view: View, segment_id: SegmentId) -> laws.Placed | None:
+    """Return a segment's replicas, its move count and whether it is active; None if unlisted."""
     it = metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
     return None if it is None else laws.Placed(it.replica_set, _move_count(it), it.length is None)
 
@@ -508,6 +512,7 @@ def _topics_in_any(views: Collection[View]) -> set[TopicName]:
 
 
 def _topic_data(view: View, topic: TopicName) -> Hashable:
+    """Return all that a view holds on one topic, as a hashable value."""
     it = metadata_of(view, topic)
     return (
         it.topics.get(topic),
@@ -519,7 +524,7 @@ def _topic_data(view: View, topic: TopicName) -> Hashable:
 
 
 def _first_unused_range_id(view: View, topic: TopicName) -> int:
-    """Return the first range id of a topic that no vnode lists, or remembers of a deleted one."""
+    """Return a topic's next range number: above all that vnodes list or remember as used."""
     listed = (each.seq + 1 for each in metadata_of(view, topic).ranges if each.topic == topic)
     remembering = (each for each in view.vnodes.values() if isinstance(each, RememberingMetadata))
     return max([0, *listed, *(each.next_range_seq.get(topic, 0) for each in remembering)])

@@ -75,14 +75,17 @@ def _has_fixed_acts_left(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 def _may_audit(messages: Tasks, budget: Budget | None) -> bool:
+    """Return whether the audit may begin: a budget remains, but no fixed act and no message."""
     return budget is not None and not (budget.start or messages)
 
 
 def _has_messages(messages: Tasks, budget: Budget | None) -> bool:
+    """Return whether a message is under way, and the acts that set up the run are all done."""
     return budget is not None and not budget.start and bool(messages)
 
 
 def _may_begin_act(_messages: Tasks, budget: Budget | None) -> bool:
+    """Return whether the opening script is done, and the budget still has an act left."""
     return budget is not None and not budget.start and budget.acts > 0
 
 
@@ -164,11 +167,12 @@ class OpenSpace(Space):
         return found
 
     def _situation(self, node: Node, used: Used) -> Situation:
+        """Return a node's control plane, disks and stopped brokers as a `Situation`."""
         control, disks, down = map(self.stepper.values.__getitem__, _seen(node.numbers))
         return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Return the ways to begin the act `line`; none if another part searches this run."""
+        """Return the ways to begin the act `line`; none in another part of a split search."""
         task = parse_task(line, is_whole=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
@@ -222,6 +226,7 @@ class OpenSpace(Space):
         return found
 
     def _audit_for_state(self, node: Node) -> Audit:
+        """Return the cached audit whose script lines suit the cluster's state `node`."""
         key = _seen(node.numbers)
         if key not in self._audits:
             lines = tuple(audit_lines(self._situation(node, Used(()))))
@@ -229,6 +234,7 @@ class OpenSpace(Space):
         return self._audits[key]
 
     def _audit_from_lines(self, lines: tuple[str, ...]) -> Audit:
+        """Return the cached chain of `Audit` steps that runs these script lines in order."""
         if lines not in self._audits:
             work = self.stepper.intern_work(parse_task(lines[0], is_whole=True))
             self._audits[lines] = Audit(
@@ -275,7 +281,7 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the acts and messages that a transition runs, each with its fault's position.
+        """Return a transition's tasks, each with its fault's position; none for a passed audit.
 
         The position says which possible point gets the fault, counted from 1. It is None for no
         fault.

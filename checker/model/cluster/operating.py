@@ -65,6 +65,7 @@ def brokers_named(names: str) -> tuple[Broker, ...]:
 
 
 def _create_lines(now: Situation) -> Lines:
+    """Yield the possible script lines in which a frontend creates a topic, or tries in vain."""
     for topic in now.either([TOPIC], [TOPIC, OTHER]):
         if topic not in now.topics:
             yield f"F creates {topic}"
@@ -87,7 +88,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 
 
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
-    """Return whether a topic may be created while a deleted one of its name still has copies."""
+    """Return whether a topic may be created now, given the pending deletions of its old copies."""
     rule = cluster.rules.is_name_free
     if rule is None or cluster.setup.is_joined:
         return True
@@ -114,6 +115,7 @@ def _deletable_topics(now: Situation) -> list[TopicName]:
 
 
 def _end_topic_lines(now: Situation) -> Lines:
+    """Yield the possible script lines in which a frontend deletes or seals a topic."""
     yield from (f"F deletes {topic}" for topic in _deletable_topics(now))
     yield from (f"F seals {topic}" for topic in now.either((), now.open_topics))
     yield from now.either((), ["F seals v in vain", "F deletes v in vain"])
@@ -178,6 +180,7 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
 
 
 def _bind_lines(now: Situation) -> Lines:
+    """Yield the script lines that bind a topic to a policy; in a random run, invalid ones too."""
     for topic in now.open_topics:
         other = "anywhere" if now.listed.topics[topic].policy is None else "nothing"
         for name in now.either([other], [*sorted(POLICIES), "nothing", "an empty name in vain"]):
@@ -195,6 +198,7 @@ def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
 
 
 def _delete_lines(now: Situation) -> Lines:
+    """Yield the script lines that delete each sealed segment, and one that tries it on a head."""
     yield from (f"F deletes {segment_name(each)}" for each, _ in now.sealed)
     yield from (f"F deletes {segment_name(each)} in vain" for each, _ in now.heads[:1])
 
@@ -256,6 +260,7 @@ def send_unknown(cluster: Cluster) -> None:
 
 
 def _broker_lines(now: Situation) -> Lines:
+    """Yield the possible script lines in which a frontend is told which brokers there are."""
     brokers = now.setup.options.brokers
     all_but_one = combinations(brokers, len(brokers) - 1)
     for names in now.either([brokers[1:]], [*all_but_one, brokers, tuple(now.live)]):
@@ -274,6 +279,7 @@ def hear_of_brokers(cluster: Cluster, names: str) -> None:
 
 
 def _rack_lines(now: Situation) -> Lines:
+    """Yield the possible script lines in which a frontend is told the brokers' racks."""
     count = len(now.setup.options.brokers)
     for racks in ("aaaaaaaaa", "ababababa", "abcdefghi", "?-abcdefg"):
         yield f"F hears that the racks are {' '.join(racks[:count])}"
@@ -287,7 +293,7 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 
 
 def _migration_lines(now: Situation) -> Lines:
-    """Yield the lines that split a vnode; a run does that once."""
+    """Yield the script lines that move a topic to a new vnode; none once a vnode was split."""
     if len(now.setup.ring) == len(now.control.ring) > 1 - now.is_wide:
         for topic in now.topics:
             stages = ["does not move" if topic in now.listed.migrating else "begins to move"]
@@ -325,6 +331,7 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
 
 
 def _hold_topic_lines(now: Situation) -> Lines:
+    """Yield for each topic the script line by which its vnode holds it, or releases it."""
     for topic in now.topics:
         yield f"{topic} is {'released' if topic in now.listed.migrating else 'held'} by its vnode"
 
@@ -369,6 +376,7 @@ def inspect(cluster: Cluster) -> None:
 
 
 def _send_command(cluster: Cluster, command: commands.Command) -> CommandReply:
+    """Send a command through the acting frontend, as a heal does, and return the reply."""
     cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
     return reply
 

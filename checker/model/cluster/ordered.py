@@ -65,7 +65,7 @@ class RunStep(NamedTuple):
 
 @lru_cache(1 << 12)
 def parse_step(text: str) -> RunStep:
-    """Parse a line of `steps` in which `scripts.mistakes_in` has found no mistake."""
+    """Parse one step of a script, which must already have passed `scripts.mistakes_in`."""
     said = STEP.fullmatch(text)
     assert said is not None, "it is a step"
     faults = tuple(said["faults"].split(" and ")) if said["faults"] else ()
@@ -97,7 +97,7 @@ class OrderedSpace(OpenSpace):
             self._breaking = super().moves(self._breaking)[0][1]
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return the transition out of a state, with the violations that were added for it."""
+        """Return the transition out of a state; in `_breaking`, it also breaks `_also_broken`."""
         found = super().moves(state, step)
         if state != self._breaking or not (found and self._also_broken and self.ended):
             return found
@@ -125,8 +125,10 @@ class OrderedSpace(OpenSpace):
 
 
 def _may_go_on(messages: Tasks, budget: Budget | None) -> bool:
+    """Return whether the run has a budget, and a fixed step or a message left to run."""
     return budget is not None and bool(budget.start or messages)
 
 
 def _remaining_work(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
+    """Return the messages under way and the budget after a step that has sent `sent`."""
     return sent.mark_stale(messages) + step.tag_messages(sent.following + sent.late), budget

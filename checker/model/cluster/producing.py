@@ -90,6 +90,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     tried: list[tuple[Dispatch, ReplicateReply]] = []
 
     def replicate(sent: Dispatch) -> ReplicateReply:
+        """Deliver and report a batch, note it in `tried`, and return its reply."""
         cluster.report(facts.Aimed(sent.segment_id))
         cluster.emit(Aimed(sent.segment_id))
         tried.append((sent, _deliver_batch(cluster, sent)))
@@ -263,6 +264,7 @@ def batch_is_answered(
 
 
 def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
+    """Report that a segment turned a batch away, if the control plane lists it as sealed."""
     segment = segment_entry(cluster.control, segment_id)
     if segment is not None and segment.length is not None:
         cluster.report(facts.TurnedAway(segment_id))
@@ -270,7 +272,7 @@ def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
 
 
 def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
-    """Make a refused produce wait for the frontend's own fence; retry it if that has ended."""
+    """Hold a refused produce until the frontend's own fence ends; release it if it has ended."""
     cluster.say(f"{cluster.name} hears that {records_text(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
     cluster.set_callers(held=(*cluster.callers.held, held))
@@ -395,6 +397,7 @@ def _reached_followers(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
 
 
 def _copies_after_append(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
+    """Return a segment's copies after a batch reaches its primary and `reached`, and the reply."""
     copies, primary, rules = cluster.copies(sent.segment_id), sent.primary, cluster.rules
     followers = tuple(each for each in sent.replica_set if each != primary)
     if followers:

@@ -62,13 +62,14 @@ def _is_horizon_step(it: Turned, range_id: RangeId, cluster: Cluster) -> Formula
 
 
 def _horizon_of(front: Frontend, range_id: RangeId) -> Horizon:
+    """Return a range's newest segment number in a frontend's view (or -1), and its durable mark."""
     listed = _metadata_for(front.view, range_id).segments
     newest = max((each.seq for each in listed if each.range_id == range_id), default=-1)
     return Horizon(newest, front.durable.get(range_id, 0))
 
 
 def _committed_end(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> int:
-    """Return up to where a majority of a head's replicas took its records before their fences."""
+    """Return the offset up to which a majority of a head's replicas took records unfenced."""
     logs = map(cluster.copies(segment_id).get, segment.replica_set)
     ends = sorted(segment.start_offset if it is None else (it.latch or it).end for it in logs)
     return ends[(len(ends) - 1) // 2] if ends else segment.start_offset

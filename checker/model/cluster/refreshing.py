@@ -113,7 +113,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Make read `number` the view unless outdated; recover if `is_recovering`."""
+    """[RFR-3, RFR-4] Install read `number` unless it is outdated; recover if `is_recovering`."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -243,6 +243,7 @@ def _first_unused_number(numbers: Collection[int]) -> int:
 
 
 def _recover_at_once(cluster: Cluster) -> None:
+    """Learn where the ranges end within this step; today's Malachi also raises durable marks."""
     cluster.report(facts.RecoveryBegan(AT_ONCE))
     _apply_recovery(cluster, AT_ONCE, _ask_for_ends(cluster))
     if cluster.setup.is_today:
@@ -282,7 +283,7 @@ def _raise_durable_marks(cluster: Cluster, marks: Ends) -> None:
 def _replica_ends(
     cluster: Cluster, segment_id: SegmentId, segment: Segment
 ) -> dict[Broker, Offset]:
-    """Return where each replica of a segment that is up says that its copy ends."""
+    """Map each live replica of a segment to the end that it reports for its copy."""
     copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
     end_of = cluster.rules.confirmed_end or attrgetter("end")
     live = filter(cluster.is_up, segment.replica_set)
@@ -326,7 +327,7 @@ def _send_tail_to_followers(cluster: Cluster, segment_id: SegmentId, segment: Se
 def _apply_recovery(
     cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
 ) -> None:
-    """Give the frontend the range ends in `heard`, and report that recovery `number` has ended."""
+    """Give a recovering frontend the range ends in `heard`; report that recovery `number` ended."""
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)
@@ -343,7 +344,7 @@ def _apply_recovery(
 
 
 def _record_unconfirmed_ends(cluster: Cluster, heard: Heard) -> None:
-    """[REP-21] Store unconfirmed range ends, which voids pending recoveries; drop known ones."""
+    """[REP-21] Forget doubts about known range ends; note new ones, voiding pending recoveries."""
     name, doubts = cluster.name, cluster.callers.doubts
     for segment_id, end in heard.ends:
         key = name, segment_id.range_id

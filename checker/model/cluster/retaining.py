@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Record, Segm
 
 
 def _retention_lines(now: Situation) -> Lines:
-    """Yield the lines that run retention. The open search keeps no record, or the last one."""
+    """Yield the script lines that run retention; the open search uses limits of 0 or 1 record."""
     sizes = ["more than 0 records", "more than 1 record", "more than 3 records"]
     ages = [f"older than {each * now.setup.window}" for each in (0, 1, 3)]
     every_limit = [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]

@@ -57,6 +57,7 @@ def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -
 
 
 def _fail_fence(cluster: Cluster, roll: Roll) -> None:
+    """Report a failed fence; unless it restarted, the frontend stops waiting and frees produces."""
     cluster.detail(f"{cluster.name} hears that {segment_name(roll.segment_id)} was not fenced")
     ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
     cluster.report(ended)
@@ -86,7 +87,7 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
 
 
 def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
-    """Fence a roll's primary for the sender `who`; return its end and size, or None on a fault."""
+    """Fence a roll's primary for the sender `who`; return its end and size; None if unanswered."""
     if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence is lost"):
         return None
     closed = cluster.fence_copy(who, roll.segment_id, roll.primary, roll.start_offset)
@@ -97,6 +98,7 @@ def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, Byte
 
 
 def _sweep_lines(now: Situation) -> Lines:
+    """Yield the script lines in which a frontend sweeps a topic for heads to roll by age."""
     for topic in dict.fromkeys(each.range_id.topic for each, _ in now.heads):
         for age in ("", f" what is {now.setup.window} old"):
             yield f"F sweeps{age}{topic_suffix(topic, 'in')}"
@@ -236,6 +238,7 @@ def pass_time(cluster: Cluster) -> None:
 
 
 def _jump_lines(now: Situation) -> Lines:
+    """Return the script lines in which a frontend's clock jumps backward or forward."""
     return (f"the clock of F jumps by {each * now.setup.window}" for each in (-3, -1, 1, 3))
 
 

@@ -94,6 +94,7 @@ def _spelling_hint(line: str) -> str:
 
 
 def _expand_audit(line: str, script: Script) -> tuple[str, ...]:
+    """Return the audit's script lines if `line` is `the audit`, and otherwise just `line`."""
     return audit_lines(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
 
 

@@ -175,6 +175,7 @@ class ClusterSearch:
         return Progress(self.model.name, *far, runs, moves, min(runs, moves), seconds)
 
     def _report(self) -> Report:
+        """Record the counted verdicts in the tables, and return the report of the search."""
         tables, trace = self.tables, self._trace()
         counts: Counter[tuple[int, Verdicts]] = Counter()
         for case, times in self._cases.items():
@@ -238,4 +239,5 @@ class ClusterSearch:
 
 
 def _transition_group(state: State, move: Move) -> Case:
+    """Return a transition's step, verdict, and control plane ids before and after, as a key."""
     return move[0], move[2], state[1].numbers[PLANE], move[1][1].numbers[PLANE]

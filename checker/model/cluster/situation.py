@@ -50,7 +50,7 @@ class Used(NamedTuple):
     commits: int = 0
 
     def after(self, task: Task, frontends: Sequence[str]) -> "Used":
-        """Return the counts after an act has begun."""
+        """Return the counts of produces and commits, with the act `task` counted if it is one."""
         own = frontends.index(task.front) if task.name.startswith("produce") else None
         records = tuple(made + (at == own) for at, made in enumerate(self.records))
         return Used(records, self.commits + (task.name == "commit"))
@@ -97,7 +97,7 @@ class Situation:
 
     @cached_property
     def topics(self) -> list[TopicName]:
-        """The topics that the control plane lists."""
+        """The listed topics among `t` and, in a random run, the second topic."""
         return [each for each in self.either([TOPIC], [TOPIC, OTHER]) if each in self.listed.topics]
 
     @cached_property

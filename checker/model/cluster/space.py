@@ -85,7 +85,7 @@ class Space(ABC):
         """
 
     def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
-        """Return the tasks that may run next, given the remaining work and the cluster's state."""
+        """Return the tasks that may run next, given the remaining work; the agenda caches them."""
         if agenda.options is None:
             agenda.options = tuple(self.options_of(agenda.parts))
         return agenda.options

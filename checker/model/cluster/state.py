@@ -88,7 +88,7 @@ def range_name(range_id: RangeId) -> str:
 
 
 def segment_name(segment_id: SegmentId) -> str:
-    """Return the name of a segment: `r0.s1`, or `r0.s1 of u`."""
+    """Return a segment's name: `r0.s1` in the default topic, `r0.s1 of u` in a topic `u`."""
     (topic, seq), number = segment_id
     return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
 

@@ -231,15 +231,19 @@ class _Watched(Cluster):
 
     @property
     def incarnation(self) -> int:
+        """Always 0: a restart is noted in `restarted`, and is not counted."""
         return 0
 
     def count_restart(self) -> None:
+        """Note in `restarted` that the acting frontend restarts in this step."""
         self.restarted = (self.name,)
 
     def set_surroundings(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Update the given fields of `surroundings` in place."""
         vars(self.surroundings).update(changes)
 
     def set_callers(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Update the given fields of `callers` in place."""
         vars(self.callers).update(changes)
 
 
@@ -348,6 +352,7 @@ class Stepper:
         return found
 
     def _without_fault(self, work: Work) -> Work:
+        """Return the interned work that has only the task of `work`, and so no fault."""
         key = (work,)
         return self._kept.get(key) or self._kept.setdefault(key, self.intern_work(work.task))  # type: ignore[no-any-return]
 
@@ -360,7 +365,7 @@ class Stepper:
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
         if not task.is_whole:
-            done = self._look_up_or_run(self._call_and_memo(work, 0, fault_at, scripted), now)
+            done = self._look_up_or_run(self._call_with_memo_tree(work, 0, fault_at, scripted), now)
         else:
             done = self._run_atomic(work, now, fault_at, scripted)
         for place, number in done.changes:
@@ -375,9 +380,11 @@ class Stepper:
         pieces: list[Done] = []
         while pending:
             source, place = pending.pop()
-            one = self._look_up_or_run(self._call_and_memo(source, place, None, scripted), now)
+            one = self._look_up_or_run(
+                self._call_with_memo_tree(source, place, None, scripted), now
+            )
             if fault_at is not None and 0 < fault_at <= one.chances:
-                call = self._call_and_memo(source, place, fault_at, scripted)
+                call = self._call_with_memo_tree(source, place, fault_at, scripted)
                 one = self._look_up_or_run(call, now)
                 fault_at = None
             elif fault_at is not None:
@@ -412,7 +419,7 @@ class Stepper:
             pieces[-1].scripted,
         )
 
-    def _call_and_memo(
+    def _call_with_memo_tree(
         self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
     ) -> tuple[_Call, Tree]:
         """Return the `_Call` to run next, and the decision tree of its memoised results.

@@ -111,7 +111,7 @@ def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[
 
 
 def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1") -> Model:
-    """Return the model with a second coordinator on the frontend `second`, and no step laws."""
+    """Return the model with a second coordinator, on frontend `second`, and no step invariants."""
     moved = {"coordinator": "coordinator 2", first: second}
 
     def rename_variables(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -134,6 +134,8 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
 
 
 def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
+    """Return a step's rule, with its outcomes labelled as those of the second coordinator."""
+
     def relabelled_rule(*values: Hashable) -> Outcomes:
         found = step.rule(*values)
         return [relabel(each, f"{each.label}, says the other", each.values) for each in found]

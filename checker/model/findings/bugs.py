@@ -55,7 +55,7 @@ def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
 
 
 def source_of(place: str) -> tuple[str, str]:
-    """Return the file of a place such as `Broker.put_cache/3`, and the commit that was read."""
+    """Return the file of a place such as `Broker.put_cache/3`, and the Malachi commit we read."""
     file, commit = LISTED["modules"][place.partition(".")[0]]
     return file, commit
 

@@ -240,7 +240,7 @@ def closing(finding: Finding) -> Model:
 
 
 def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
-    """Search a scope with a remedy and compare with `findings.toml`; None if a search stops."""
+    """Search a scope with a remedy and compare with `findings.toml`; None if a limit is reached."""
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)

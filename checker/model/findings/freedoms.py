@@ -170,7 +170,7 @@ def keep_rolls_of_cached_heads(original: Moving, front: Frontend) -> Frontend:
 
 
 def keep_roll_if_head_lacks_replicas(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-17] At a refresh, let a later head cancel a pending roll only if it has a replica."""
+    """[RFR-17] At a refresh, keep a pending roll if the range's listed head has no replicas."""
     after = original(front)
     for roll in rolling.due_rolls(front):
         head = active_segment(metadata_of(front.view, roll.range_id.topic), roll.range_id)
@@ -218,6 +218,7 @@ def read_whole_pages(
     rest: dict[SegmentId, tuple[Record, ...]] = {}
 
     def read(broker: Broker, segment_id: SegmentId, offset: Offset, budget: Count) -> ReadReply:
+        """Read a full page of a sealed ancestor segment; keep what exceeds `budget` in `rest`."""
         segment, held = entry_of(front, segment_id), rest.pop(segment_id, ())
         edge = None if segment is None else edge_of(segment)
         rest.clear()

@@ -100,6 +100,7 @@ def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
         triggers = [_narrow_trigger(each, instead.only) for each in triggers]
 
     def subjects_for_kind(judges: Judges) -> Each | None:
+        """Return the function that yields the items to check for this kind, or None."""
         return instead.each or next((v for k, v in SUBJECTS[judges].items() if k in keys), None)
 
     if instead.asks is not None:

@@ -70,7 +70,7 @@ class Tolerance(NamedTuple):
         return next(iter(self.holes_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
-        """Return whether some `opened` holes can break `invariant`, and none breaks another.
+        """Return whether some `opened` holes can break `invariant`, and those break no other.
 
         Such a violation is no explanation for other violations in its run.
         """
@@ -138,6 +138,7 @@ def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set
 
 
 def _is_outside_listed_log(state: Queries, batch: Acknowledged) -> bool:
+    """Return whether an acknowledged batch does not lie below its segment's listed edge."""
     listing = listing_in(state.plane, batch.segment_id.range_id)
     return not acknowledged_records_lie_below_the_edge(listing, batch)
 
@@ -251,6 +252,7 @@ def explain_short_primary(it: Subject) -> Found:
 
 
 def _has_empty_read(it: Subject) -> bool:
+    """Return whether a store answered one of the event's reads with `eof` or no records."""
     return any(each.answer in {Eof(), Records(())} for each in effects_of(it.event, "read"))
 
 
@@ -301,7 +303,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 
 def explain_dropped_commit(it: Subject) -> Found:
-    """Explain a commit missing in a view: F79 if migrating, F78 without the range, else None."""
+    """Return why a view lacks a commit: F79 if migrating, F78 if it lacks the range, else None."""
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"

@@ -120,7 +120,7 @@ def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
 
 
 def _is_about(command: Command, range_id: RangeId) -> bool:
-    """Return whether a command concerns a range: it names one of its segments, or no segment."""
+    """Return whether a command names a segment of this range, or names no segment at all."""
     segment_id = getattr(command, "segment_id", None)
     return segment_id is None or segment_id.range_id == range_id
 

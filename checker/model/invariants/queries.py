@@ -139,7 +139,7 @@ class Queries:
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return the primary's copy twice, as primary and as followers; None if it has none."""
+        """Return a `Stored` with the primary's copy in both of its roles; None if there is none."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 

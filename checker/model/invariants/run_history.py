@@ -261,6 +261,7 @@ class RunLog:
             self._note_consumed(event)
 
     def _with_event_numbers(self, one: AckedBatch) -> AckedBatch:
+        """Return the batch with the numbers of the events that first sent and acknowledged it."""
         first_sent = self.topic_of(one.said.segment_id.range_id).first_sent
         sent_at = min((first_sent.get((it.key, it.value), 0) for it in one.said.records), default=0)
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)

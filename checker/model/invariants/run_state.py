@@ -114,6 +114,7 @@ class RunState(Queries):
             self._count_new_records(segment_id)
 
     def _changed_ranges(self) -> Iterator[RangeId]:
+        """Yield each listed range whose entry or segments this event changed."""
         old, new = self.before.plane, self.plane
         for topic in topics_in(new):
             was, now = metadata_of(old, topic), metadata_of(new, topic)
@@ -133,7 +134,7 @@ class RunState(Queries):
                     yield each
 
     def _count_new_records(self, segment_id: SegmentId) -> None:
-        """Count a primary's new records, and note the topic if one is stored more than was sent.
+        """Count a primary's new records; note the topic if one is stored more often than sent.
 
         Also add the topic to `shaken` if its readable records changed in any other way than by an
         append at the end of the range.
@@ -179,6 +180,7 @@ class RunState(Queries):
         return [*map(_as_fenced_copy, self.copies_by_broker(segment_id).values())]
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
+        """Yield (old, new) for each copy that the event changed; none if it removes records."""
         for each in () if self.event.call in REMOVING else self.touched:
             for broker in self.now.copies.get(each, (None,)):
                 old, new = self.before.log(each, broker), self.now.log(each, broker)
@@ -189,19 +191,23 @@ class RunState(Queries):
         return sorted(self.history.spares.get(segment_id, ()))
 
     def topics(self) -> Iterable[TopicName]:
+        """Return only the topics that the event removed, or in which it changed a range."""
         if self.plane is self.before.plane:
             return ()
         vanished = (each for each in topics_in(self.before.plane) if not self._has_topic(each))
         return dict.fromkeys((*(each.topic for each in self.relisted), *vanished))
 
     def ranges(self) -> Iterable[RangeId]:
+        """Return only the ranges whose metadata or segments the event changed."""
         return self.relisted
 
     def segments(self) -> Iterable[SegmentId]:
+        """Return only the listed segments whose entry or copies the event changed."""
         return self._segments
 
     @cached_property
     def _segments(self) -> list[SegmentId]:
+        """The sorted ids of the segments that changed, and of listed ones that were touched."""
         return sorted({*self._changed_segments(self.plane), *filter(self.is_listed, self.touched)})
 
     def segment_groups(self, range_id: RangeId) -> Iterable[Listing]:
@@ -230,6 +236,7 @@ class RunState(Queries):
         ]
 
     def stored_batches(self) -> Iterable[Acknowledged]:
+        """Return the stored batches of listed segments that the event added or may have harmed."""
         history, found = self.history, list(self.history.latest)
         for each in self._segments:
             old, new = self.before.log(each), self.now.log(each)
@@ -245,6 +252,7 @@ class RunState(Queries):
         return segment_id in metadata_of(self.before.plane, segment_id.range_id.topic).segments
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
+        """Return all batches of each range in which one of the latest batches overlaps another."""
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
         for one in self.history.latest:
             range_id = one.said.segment_id.range_id
@@ -255,6 +263,7 @@ class RunState(Queries):
         return found
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterator[Record]:
+        """Yield the acknowledged records at `offsets` that were stored, or have expired."""
         index = self.history.topic_of(range_id).by_offset.get(range_id, {})
         is_few = offsets.stop - offsets.start < len(index)
         for offset in offsets if is_few else filter(offsets.__contains__, index):
@@ -267,6 +276,7 @@ class RunState(Queries):
         return max((each.said.last + 1 for each in expired), default=0)
 
     def end(self, range_id: RangeId) -> Offset:
+        """Return a range's end offset: at least the edge of its expired segments."""
         expired = self.history.topic_of(range_id).expired_edges.get(range_id, 0)
         return Offset(max(super().end(range_id), expired))
 
@@ -306,6 +316,7 @@ class RunState(Queries):
         return self.history.topic_of(range_id).delivered.get(range_id, ())
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
+        """Yield each consumer cursor to check, with the range or ancestor that it points into."""
         history, args = self.history, self.event.args
         found = [
             (range_id, cursor)
@@ -325,6 +336,7 @@ class RunState(Queries):
     def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterator[tuple[RangeId, CommittedPosition | None]]:
+        """Yield (range, position) for each commit that a frontend confirmed to a group."""
         for (its, range_id), (name, position) in self.history.topics[topic].promised.items():
             if (its, name) == (group, frontend):
                 yield range_id, position

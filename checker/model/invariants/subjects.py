@@ -118,7 +118,7 @@ def is_unanswered(reply: object) -> bool:
 
 
 def event_kind(event: AnyEvent) -> str:
-    """Return an event's call name, with the suffix `UNANSWERED` if a command got no answer."""
+    """Return an event's call name, plus `UNANSWERED` if a command or a plan got no answer."""
     if not isinstance(event, Event):
         is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
         return event.call + UNANSWERED if is_lost else event.call
@@ -384,7 +384,7 @@ def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
 
 
 def ask_is_awaiting_fence(step: StepEvents) -> Iterator[Subject]:
-    """Call `is_awaiting_fence` for each frontend and range, and yield the results to check."""
+    """Yield for each frontend and range whether a sent fence is awaited, as an item to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -412,6 +412,8 @@ def ask_for_pages(step: StepEvents) -> Iterator[Subject]:
 def _store_reader(
     state: Queries,
 ) -> Callable[[Broker, SegmentId, Offset, Count], replies.ReadReply]:
+    """Return a read callback that serves a segment's log in `state`, whichever broker is asked."""
+
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> replies.ReadReply:
         log = state.log(segment_id)
         return replies.Failed("unavailable") if log is None else store.read(log, offset, at_most)

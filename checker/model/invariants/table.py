@@ -103,7 +103,7 @@ def _all_or_none_answered(it: Subject) -> bool:
 
 
 def _has_changed_replicas(it: Subject) -> bool:
-    """Return whether a call successfully changed the replicas of the segment being checked."""
+    """Return whether a call sent replica changes for the checked segment, and all succeeded."""
     moves = [
         reply
         for command, reply in commands_in(it.event)
@@ -340,7 +340,7 @@ def _commands_and_reply(it: Subject) -> Asked:
 
 
 def _listing_as_read(it: Subject) -> Listing:
-    """Return the segments of the checked range, as a refresh read them from the control plane."""
+    """Return the checked range's segments as a refresh read them; NoValueError if it did not."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NoValueError
@@ -387,11 +387,12 @@ def _expired_on_page(it: Subject) -> Iterable[Passed]:
 
 
 def _has_failed_read(it: Subject) -> bool:
+    """Return whether a store refused any read of the call that is being checked."""
     return any(isinstance(each.answer, replies.Refusal) for each in effects_of(it.event, "read"))
 
 
 def _readable_state(it: Subject) -> Seen:
-    """Return a frontend's state for a range, with its next offset capped at the stored end."""
+    """Return a frontend's range state before the event, with `readable_end` as its counter."""
     counter = it.before.readable_end(it.event.before, it.range_id)
     seen = seen_by(it.event.before, it.range_id)
     return seen if counter == seen.counter else replace(seen, counter=counter)
@@ -552,6 +553,7 @@ def _value_if_commanded(it: Subject, key: str) -> object:
 
 
 def _empty_copies(batch: Acknowledged) -> Stored:
+    """Return empty, unfenced copies that start at a batch's first offset."""
     copy = Copy(Offset(batch.first), (), None)
     return Stored(copy, copy)
 
@@ -583,10 +585,12 @@ def _matches_pending_fence(it: Subject) -> bool:
 
 
 def _is_valid_read(it: Subject) -> bool:
+    """Return whether a read asks for at least one record of a range in the frontend's view."""
     return range_entry(it.event.before.view, it.range_id) is not None and it.event.args["max"] > 0
 
 
 def _is_active(front: Frontend, range_id: RangeId) -> bool:
+    """Return whether the frontend's view lists a range as active."""
     block = range_entry(front.view, range_id)
     return block is not None and block.state is Life.ACTIVE
 
@@ -616,12 +620,12 @@ def _is_fresh_primary_answer(it: Subject) -> bool:
 
 
 def _has_read_no_migration(it: Subject) -> bool:
-    """Return whether a refresh read no migrating topic, which would accept no command."""
+    """Return whether a refresh read no migrating topic; such a topic accepts no command."""
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
 
 def _has_no_retired_position(it: Subject) -> bool:
-    """[RNG-24] Return whether all commits in or since a refresh's read are for active ranges.
+    """[RNG-24] Return whether all commits that a refresh reads or replays are for active ranges.
 
     This matters because replaying a commit removes the group's positions in split or merged ranges.
     """

@@ -87,7 +87,7 @@ def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
         return [Outcome(f"{broker} comes back", (True, *kept))]
 
     def lose_disk(_: bool, *copies: Copy) -> Outcomes:
-        """Bring the broker back with an empty disk, as if it had never held a segment."""
+        """Bring the broker back with an empty disk; no outcome unless the rules allow it."""
         label, blank = f"{broker} comes back without its disk", (None,) * len(copies)
         calls = Recorder(rules)
         for seq in range(len(copies)):
@@ -262,7 +262,7 @@ class _BrokerFence:
 
 
 def read_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps in which a consumer reads the copy that its frontend's view chooses."""
+    """Yield a step per segment in which a consumer reads it; none if the scope has no reads."""
     for seq in range(world.segments if world.reads else 0):
         copies = (copy_name(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)

@@ -270,6 +270,7 @@ def cursor_text(cursor: ConsumeCursor) -> str:
 
 
 def _page_label(consumer: Consumer, asked: PageUnderWay) -> str:
+    """Describe a read for a step's label: where it starts, and its page or its refusal."""
     at = f"from {cursor_text(consumer.cursor)} of r{consumer.range_id.seq}"
     match asked.answer:
         case Page(records, cursor, skips):

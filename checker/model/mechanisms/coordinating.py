@@ -291,7 +291,7 @@ class _FailoverDuty(_DutySteps):
         return self.begin_failover(front, view, live)
 
     def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Begin a failover in which one live broker is wrongly presumed dead."""
+        """Return the outcomes of beginning a failover with each live broker wrongly held dead."""
         live = self.live_brokers(ups)
         return [
             relabel(found, f"{doubted} is taken for dead, and {found.label}", found.values)
@@ -370,6 +370,7 @@ class _Replacement(_DutySteps):
         return outcomes
 
     def _other_replica_sets(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
+        """Yield the replica sets that faults allow: rotated, or with a spare as last replica."""
         first, *followers = replica_set
         if self.world.may(FaultKind.TURN):
             yield (*followers, first)
@@ -615,7 +616,7 @@ class _Retention(_Removal):
             yield self.skip_step(broker, f"{copy} stays")
 
     def begin_expiry(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
-        """[HEA-19, HEA-20] Begin to remove the segment if it has expired and awaits no batch."""
+        """[HEA-19, HEA-20] Refresh; begin to remove the segment if expired, with no batch due."""
         if self.must_await_batch(slots):
             return ()
         calls = self.recorder()

@@ -88,6 +88,7 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
 
 
 def _bound_detectors(size: FenceCoreSize) -> Iterator[Limit]:
+    """Yield, for each frontend, the `Limit`s that detect its bounds on batches and segments."""
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
         yield Limit("batches", (cached, sent), partial(hits_batch_bound, size.batches))
@@ -119,6 +120,7 @@ def _swap_frontend_name(first: int, found: re.Match[str]) -> str:
 
 
 def _swap_ack_owners(first: int, part: str, value: Hashable) -> Hashable:
+    """Swap two frontends as the owners of pending acknowledgements; keep any other value."""
     if part.startswith("pending") and isinstance(value, tuple):
         return tuple(None if owner is None else _swapped_number(first, owner) for owner in value)
     return value
@@ -199,6 +201,7 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
         return tuple(map(full_name, names.split()))
 
     def full_name(part: str) -> str:
+        """Return a state variable's name with its frontend or segment, such as `next f0`."""
         if part == "cp":
             return part
         if part in OF_CHANNELS:

@@ -80,6 +80,7 @@ TROUBLES: Mapping[str, str] = {
 
 
 def _reader_limits(world: World) -> Iterator[Limit]:
+    """Yield a `Limit` for each nonzero budget of a consumer's scope, hit when it is used up."""
     budgets = (("left", world.future, FUTURE), ("troubles", world.troubles, TROUBLES))
     for part, held, fields in budgets:
         for bound, name in fields.items():
@@ -117,7 +118,7 @@ def no_read_is_left(*readings: Reading) -> bool:
 
 
 def no_overlapping_read_is_left(*reads: Reads) -> bool:
-    """Return whether a frontend with concurrent reads has none left and none under way."""
+    """Return whether each given budget of concurrent reads is used up, with none under way."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 

@@ -145,6 +145,7 @@ class _RetentionRule:
         return slot.dispatch.segment_id == self.segment_id
 
     def _slot_after_expiry(self, slot: Hashable) -> Hashable:
+        """Return a batch as `Expired` if it was acknowledged in this segment; else unchanged."""
         match slot:
             case Acknowledged(segment_id, first, last) if segment_id == self.segment_id:
                 return Expired(first, last)
@@ -153,6 +154,7 @@ class _RetentionRule:
 
 
 def _batch_after_restart(slot: Hashable) -> Hashable:
+    """Return a batch after a restart: orphaned if in flight, failed if answered or held."""
     match slot:
         case Sent(dispatch):
             return Orphan(dispatch)

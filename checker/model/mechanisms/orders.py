@@ -146,4 +146,5 @@ def segment_in_words(segment_id: vocabulary.SegmentId) -> str:
 
 
 def _format_position(position: CommittedPosition) -> str:
+    """Format a committed position: only a cursor's offset, or a word such as `start`."""
     return position if isinstance(position, str) else f"{position.offset}"

@@ -200,7 +200,7 @@ class BatchSteps:
         return [done(label, (heard, fate), calls)]
 
     def time_out(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a batch that has waited too long for its segment's seal."""
+        """[ROL-42] Fail a batch that is held for its segment's seal, if the rules let it go."""
         waits = self._awaits_fence(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()
@@ -216,7 +216,7 @@ class BatchSteps:
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
-        """Return whether a held batch is released, or a new one has no unsent `earlier` batch."""
+        """Return whether the batch is held and released, or new with all `earlier` ones begun."""
         if isinstance(slot, Held):
             is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))

@@ -58,7 +58,7 @@ That setting chooses the liveness properties that a scope is checked for.
 
 
 def with_liveness_goals(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """Return the model with its scope's liveness goals and fairness, tolerating `findings`."""
+    """Return the model with liveness goals that tolerate `findings`; may drop coverage goals."""
     if world.settles is None:
         return model
     if world.settles not in FAIR:
@@ -157,7 +157,7 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def write_goals(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39] Yield the liveness goals that writes resume, and that rolls by age finish."""
+    """[ROL-39] Yield two kinds of liveness goals: writes resume, and rolls by age finish."""
     segments = range(world.segments)
     copies = (copy_name(broker, seq) for seq in segments for broker in world.brokers)
     writable = ProgressGoal(
@@ -209,7 +209,7 @@ def is_writable(world: World, view: View, *parts: Hashable) -> bool:
 
 
 def only_followers_are_fenced(world: World, view: View, *parts: Hashable) -> bool:
-    """Return whether the head's replicas are all up and only its followers are fenced (F36)."""
+    """Return whether a head has three live replicas, and only both followers are fenced (F36)."""
     return head_replica_states(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
@@ -297,7 +297,7 @@ def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
 
 
 def needs_no_answer(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] Return whether the frontend knows the range's end, or its head sent no answer."""
+    """[RFR-32] Return whether the range's end is known, or the head has not answered the batch."""
     head = front.heads.get(RANGE)
     return RANGE not in front.unrecovered or head is None or head.id != _answering_segment(slot)
 

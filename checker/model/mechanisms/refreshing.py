@@ -22,7 +22,7 @@ REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps of every frontend's refreshes, which it runs one at a time."""
+    """Yield each refreshing frontend's steps to read and recover; none in a calls-only scope."""
     for name in () if world.is_calls_only else world.readers:
         slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
@@ -72,7 +72,7 @@ class _RefreshRules:
         return [Outcome(label, (Reading(reading.left - 1, view),))]
 
     def install(self, front: Frontend, reading: Reading) -> Outcomes:
-        """Replace the frontend's view with its pending read of the control plane."""
+        """Install the frontend's pending read; begin a recovery if the view lists a segment."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
@@ -98,7 +98,7 @@ class _RefreshRules:
         return [done(label, (recover_ends(calls, front, held), Reading(reading.left)), calls)]
 
     def fail_recovery(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] Get no answer on the range's end; no outcome if its last segment is sealed."""
+        """[RFR-29] Let a recovery get no answer; no outcome if the last segment is sealed."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
@@ -109,7 +109,7 @@ class _RefreshRules:
 
 
 def recover_ends(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
-    """[RFR-29] Return the frontend after it learns its ranges' ends; `held` has primaries' logs."""
+    """[RFR-29] Return the frontend after it learns its ranges' ends from the primaries' logs."""
     ends = tuple((each[0], range_end(each, held)) for each in last_segments(front))
     return rules.recover(front, ends)
 

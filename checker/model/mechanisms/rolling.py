@@ -40,7 +40,7 @@ FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
 def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every roll, in scopes where frontends roll segments themselves."""
+    """Yield the steps of rolls and failovers; none in a scope of reshapes or of calls only."""
     if world.is_reshaped or world.is_calls_only:
         return
     places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]

@@ -46,6 +46,7 @@ def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
 
 
 def _empty_fenced_log(log: Log) -> Log:
+    """Return a fenced log without records that starts where `log` ends."""
     closed, _, _ = store.fence(log)
     return Log(closed.end, (), closed.latch)
 

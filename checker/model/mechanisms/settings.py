@@ -232,7 +232,7 @@ class World:
         return self.duties is not None
 
     def has_duty(self, duty: Duty) -> bool:
-        """Return whether the coordinator has a duty."""
+        """Return whether the scope gives the coordinator this duty."""
         return self.duties is not None and duty in self.duties
 
     @property
@@ -289,7 +289,7 @@ class World:
 
     @property
     def segment_max_bytes(self) -> vocabulary.ByteSize:
-        """The segment size limit in bytes, chosen so that `roll_at` records reach it."""
+        """The segment size limit: `roll_at` records; huge if that is 0 or ranges are reshaped."""
         if self.is_reshaped:
             return DEFAULT_SEGMENT_MAX_BYTES
         if self.roll_at == 0:

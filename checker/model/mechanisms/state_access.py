@@ -146,13 +146,16 @@ class SearchedState(Queries):
 
     @property
     def gone(self) -> Container[SegmentId]:  # type: ignore[override]
+        """The ids of the segments that expired."""
         return self.parts["gone"]  # type: ignore[no-any-return]
 
     def _copies(self, segment_id: SegmentId) -> Copies | None:
+        """Return a segment's copies; None if it has none or lies beyond the scope's bound."""
         places = self.layout.places
         return self.parts[places[segment_id.seq]] if segment_id.seq < len(places) else None
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
+        """Return a segment's log or None: `broker`'s if any may be primary, else the primary's."""
         if self.layout.replicas:
             assert broker is not None, "here any broker may be the primary"
             return self.copies_by_broker(segment_id).get(broker)
@@ -166,6 +169,7 @@ class SearchedState(Queries):
         return {each: log for each, name in names if name in parts and (log := parts[name])}
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
+        """Return what the replicas store of a segment, or None if it has no copies."""
         if not self.layout.places:
             return super().stored(segment_id)
         copies = self._copies(segment_id)
@@ -197,6 +201,7 @@ class SearchedState(Queries):
         return self.parts["f1"]  # type: ignore[no-any-return]
 
     def batches(self) -> Iterable[Acknowledged]:
+        """Return the unexpired acknowledged batches; after a step, only those that it added."""
         parts = self.parts
         if self.earlier is not None:  # the records that the step has acknowledged
             return [
@@ -209,6 +214,7 @@ class SearchedState(Queries):
         return [each for each in slots if isinstance(each, Acknowledged)]
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
+        """Return the acknowledged batches by range, each range with all expired batches too."""
         slots = [self.parts[name] for name in self.layout.slots]
         expired = tuple([each for each in slots if isinstance(each, Expired)])  # of the one range
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
@@ -240,9 +246,11 @@ class SearchedState(Queries):
             yield None, _queue_at(*old, position), _queue_at(*new, position)
 
     def delivered(self) -> Iterable[Delivered]:
+        """Return the records that the consumer has received."""
         return self.parts["consumer"].delivered  # type: ignore[no-any-return]
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
+        """Yield the range in which the consumer reads, and its cursor, unless it is in none."""
         consumer = self.parts["c1"]
         sources, cursor = sources_of(self.reader(), consumer.range_id), consumer.cursor
         if isinstance(cursor, Cursor) and cursor.source < len(sources):
@@ -292,6 +300,7 @@ def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str
     """Return the names of the invariants that `idle.toml` excludes from a scope."""
 
     def meets_condition(what: str) -> bool:
+        """Return whether the scope meets a condition, such as `rule expire`."""
         kind, _, name = what.removeprefix("no ").partition(" ")
         found = {
             "mode": rules.is_raft,

@@ -102,7 +102,7 @@ class _PrimaryAppend:
     place: LogSlot
 
     def deliver(self, slot: Sent, held: Hashable) -> Outcomes:
-        """Let the primary refuse the batch, or store it and replicate it to a majority.
+        """Let the primary refuse the batch, or store it and try to replicate it to a majority.
 
         The batch gets no majority if a failover has fenced the followers.
         """

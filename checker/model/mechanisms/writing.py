@@ -220,7 +220,7 @@ class _TopicChanges:
             yield done(label, after, calls)
 
     def fail_over(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-10] Seal a head after its last acknowledged record; its primary may hold more."""
+        """[HEA-10] Yield an outcome per head: it is sealed after its last acknowledged record."""
         for head in _heads_of(topic.view):
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])
@@ -237,7 +237,7 @@ class _TopicChanges:
         yield done("f2 restarts", topic._replace(front=born), calls)
 
     def recover(self, front: Frontend, view: View, logs: Logs, past: Past, left: Left) -> Outcomes:
-        """Let the writing frontend learn its ranges' ends; no outcome if nothing would change."""
+        """Give the writing frontend `view` and its ranges' ends; no outcome if nothing changes."""
         calls = Recorder(self.rules, "f2")
         recovered = recover_ends(calls, replace(front, view=view), logs)
         if recovered == front:
@@ -269,7 +269,7 @@ class _TopicChanges:
     def _seal_and_reshape(
         self, calls: Recorder, topic: Topic, shape: tuple[int, ...]
     ) -> Iterator[Outcome]:
-        """Seal the heads of the ranges `shape`, then split or merge them, if all are active."""
+        """If the ranges `shape` are all active, seal their heads, then split or merge them."""
         blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
         if any(
             each not in blocks or blocks[each].state is vocabulary.State.SEALED for each in parents

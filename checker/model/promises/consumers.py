@@ -101,7 +101,7 @@ def mark_duplicates(
 
 
 def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
-    """Yield the skips (reported gaps), without any offsets below the topic's first offset."""
+    """Yield the skips (reported gaps); counted ones in range 0 lose offsets below the first."""
     for skip in skips:
         below = observer.configuration.first_offset - skip.from_offset
         if below <= 0 or skip.source_range_id.seq or skip.offsets is None:

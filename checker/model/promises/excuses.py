@@ -50,6 +50,7 @@ def _has_heard_an_end(observer: Observation, name: str, range_id: RangeId) -> bo
 
 
 def _retention_may_lag(observer: Observation, name: str) -> bool:
+    """Return whether the frontend's view may be stale, or a segment's closing time is unknown."""
     return _may_be_stale(observer, name) or None in observer.history.closed_by.values()
 
 
@@ -105,7 +106,7 @@ def may_fail(observer: Observation, name: str = "") -> bool:
 
 
 def excuse_pending(observer: Observation, *, everybody: bool = False) -> None:
-    """Let pending produces fail at each frontend that may fail now, or at all if `everybody`."""
+    """Let pending produces fail at each frontend that may fail now; with `everybody`, at each."""
     for name, told in observer.exposures.items():
         if told.unexcused and (everybody or may_fail(observer, name)):
             observer.expose(name, unexcused=frozenset())

@@ -88,7 +88,7 @@ def on_acting(observer: Observation, fact: facts.Acting) -> None:
 
 
 def on_hole_opened(observer: Observation, fact: facts.HoleOpened) -> None:
-    """Record that a known hole was triggered, unless the frontend knows the given range's end."""
+    """Record that a known hole opened, unless the frontend knows where `unless_heard` ends."""
     if (
         fact.unless_heard
         and fact.unless_heard in observer.exposure.ends | observer.exposure.old_ends

@@ -12,7 +12,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 def on_requested(observer: Observation, fact: facts.Requested) -> None:
-    """Record the delivery order of a produce's records, and that it must succeed unless excused.
+    """Record the delivery order of a produce's records; the produce may fail only if excused.
 
     They come after the acknowledged records of their key, and keep their order within the
     batch.

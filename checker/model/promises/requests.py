@@ -25,7 +25,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 
 
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
-    """If sealed segments have refused this frontend, report whether its batch goes to one."""
+    """If sealed segments refused this frontend, report whether its batch goes to one of them."""
     if refusing := observer.exposure.refusing:
         observer.answers.append(Retry(fact.segment_id in refusing))
 
@@ -81,7 +81,7 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
 
 
 def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
-    """[RNG-25] Tell the invariants in which split or merged ranges a group has positions.
+    """[RNG-25] Require that a commit leaves its group no position in a split or merged range.
 
     After a commit there must be none.
     """

@@ -144,7 +144,7 @@ class Drawer:
         return ""
 
     def _begin_act(self, line: str) -> None:
-        """Let a random frontend begin the act of a line, unless the run is over."""
+        """Begin the act of a line, with a random frontend for `F`, unless an invariant broke."""
         if line and not self._player.broken:
             line = line.replace("F", self._dice.pick(self._player.setup.frontends))
             self._acts.append(ACTS[parse_task(line, is_whole=False).name])

@@ -73,7 +73,7 @@ class TracedPlayer(Player, Traced):
         self._before = Instant(self.control)
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run a task, and add the invariants of the rules that its events break to `broken`."""
+        """Run a task; unless a hole was met, add the rules' invariants it breaks to `broken`."""
         sent, found = super().run_and_judge(task), set[str]()
         for event, after, also in () if self.history.holes else self.events:
             for invariant, findings in self._judge.check_event(event, self._before, after, also):

@@ -44,7 +44,7 @@ class Shrinker:
         return self.smallest
 
     def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
-        """Play these steps; keep the run if it is smaller and still fails, and return if it did.
+        """Play these steps if trials remain; keep a simpler failing run; return whether kept.
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """

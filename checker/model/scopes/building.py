@@ -147,7 +147,7 @@ def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
-    """Return the step, also reading the state variables `parts` if it can affect consumers.
+    """Return the step, which also reads the state variables `parts` if it can affect consumers.
 
     Such a step stores records, or changes the control plane. The invariants need these variables to
     check it.

@@ -134,7 +134,7 @@ class Searches(ExitStack):
         )
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Search the job's model with `how`; cache the report if `cached_report` came first."""
+        """Search a job's model with `how`; cache the report if `cached_report` was asked for it."""
         report, reason = self._run_and_cache(job, how)
         self._warn_uncached(reason)
         return report

@@ -182,6 +182,7 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
 
 
 def _open_script_mistakes(script: Script) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each setting that an open script may not have."""
     if script.together or script.last != Script().last:
         yield "acts", "an open script has `first` alone: take out `together` and `last`"
     if script.frontends > MOST_IN_OPEN:
@@ -207,7 +208,7 @@ def _unknown_words(
 
 
 def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
-    """Yield (key, reason) for each key that `examples` lacks, or gives another type."""
+    """Yield (key, reason) for each key of `table` that is unknown or has the wrong type."""
     yield from _unknown_words("setting", table, examples)
     for key, value in table.items():
         if not _has_type_of(value, examples[key]):
@@ -215,6 +216,7 @@ def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
 
 
 def _has_type_of(value: object, example: object) -> bool:
+    """Return whether a value is typed like `example` (or an item of that tuple), and not < 0."""
     if isinstance(example, tuple):
         return any(_has_type_of(value, each) for each in example)
     if isinstance(value, list) and isinstance(example, list):
@@ -223,6 +225,7 @@ def _has_type_of(value: object, example: object) -> bool:
 
 
 def _type_name(example: object, plural: str = "") -> str:
+    """Name in words the type of `example`; a tuple lists alternatives, a list its items' type."""
     if isinstance(example, tuple):
         return " or ".join(_type_name(each, plural) for each in example)
     inner = f" of {_type_name(example[0], 's')}" if isinstance(example, list) else ""

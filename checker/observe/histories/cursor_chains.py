@@ -105,7 +105,7 @@ class PageStream:
     """The pages that were requested without a known cursor, by reader name and first record."""
 
     def note_commit(self, client: str, line: int) -> None:
-        """Note that a client begins a commit; only the last two such clients are kept."""
+        """Note the line at which a client begins a commit; only the last two clients are kept."""
         others = [each for each in self.commits.items() if each[0] != client]
         self.commits = dict([*others[-1:], (client, line)])
 
@@ -170,7 +170,7 @@ class PageStream:
             self._index_cursor(page.cursor, page)
 
     def _link_if_repeated(self, page: ReadPage) -> None:
-        """If a page that was requested without a cursor repeats one, give it the same parent.
+        """Give a page requested without a cursor the parent of an earlier page that it repeats.
 
         If an earlier such page of the same reader began with the same record, this page continues
         from the same place as that one.
@@ -198,7 +198,7 @@ class PageStream:
             parent.is_end = False
 
     def _index_cursor(self, cursor: str, page: ReadPage) -> None:
-        """Index a page by its cursor, and note if other records have led to that cursor too."""
+        """Index a page by cursor; record a dispute if different records led to the same cursor."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.allows_repeats:  # there a cursor is several places
             return
@@ -322,7 +322,7 @@ class ReaderState:
             self.gapless = len(self.got)
 
     def match_copy(self, record: HistoryRecord, page: ReadPage) -> RecordCopy | None:
-        """Return which stored copy of a record the page delivers: the earliest possible one.
+        """Return the earliest stored copy of a record that the page can be delivering.
 
         Each attempt to send the record may store one copy. Returns None if no copy is left.
         """

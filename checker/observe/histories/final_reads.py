@@ -87,7 +87,7 @@ class EndChecker:
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
     def note_missing(self, missing: Missing) -> None:
-        """Record that the current reader missed a record: as excused if it has a valid reason.
+        """Record that the current reader missed a record, and its valid reason if it has one.
 
         A valid reason is an `Excuse`, such as a reported skip or retention.
         """

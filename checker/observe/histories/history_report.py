@@ -172,5 +172,5 @@ def sighting_json(seen: Sighting) -> dict[str, object]:
 
 
 def spot_json(spot: Spot) -> dict[str, object]:
-    """Return a line number as JSON, with its file if there are several files."""
+    """Return a line number and its file as JSON; the file is None if there is only one."""
     return {"line": spot.line, "file": spot.file or None}

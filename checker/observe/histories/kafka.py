@@ -430,7 +430,7 @@ class ClientLogParser:
         self._unsummed[partition] += 1
 
     def _check_summary(self, line: int, found: dict[str, Any]) -> None:
-        """Count a `records_consumed` event; if it shows missing lines, keep an error for `end`."""
+        """Count a `records_consumed` event; if lines are missing, keep an error to raise later."""
         count = integer_field(found, "count")
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1

@@ -352,7 +352,7 @@ def parse_name(value: object, name: str) -> str:
 
 
 def parse_cursor(value: object, name: str) -> str:
-    """Return a cursor as an opaque string, or `START` if it denotes the beginning."""
+    """Return a cursor as an opaque string, or `START` for the beginning. Raises HistoryError."""
     if isinstance(value, str):
         return START if value == "0" else value
     numbers = value if isinstance(value, list) else [value]

@@ -355,7 +355,7 @@ class PartitionJudge:
                     self._report("lost", each, self._first_sighting(last), how)
 
     def _judge_times(self) -> None:
-        """Report each record that was read before it was sent, or is stored after a later one.
+        """Report each record read before it was sent, or stored after one that was sent later.
 
         Offsets and times show this, whichever clients sent and read the records.
         """

@@ -114,7 +114,7 @@ class StreamJudge:
         self._reading.followed[copy] = (*known, previous)
 
     def _judge_page(self, page: ReadPage) -> None:
-        """Add a page's records to the reader's state; check them, its cursor and a stream's end."""
+        """Add a page's records to the reader's state; check them, the cursor and the stream end."""
         reading = self._reading
         for record in page.records:
             copy = reading.match_copy(record, page)
@@ -343,7 +343,7 @@ def stream_name(page: ReadPage) -> str:
 
 
 def ordinal_word(copy: RecordCopy) -> str:
-    """Return which copy of its record this is, as a word: `second` for the copy with index 1."""
+    """Return which copy of its record this is: `second` for index 1, `third`, `4th` and so on."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
 
 

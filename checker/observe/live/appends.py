@@ -32,7 +32,7 @@ class ProducerStream:
         self.under_way: dict[int, asyncio.Future[Fields]] = {}
 
     def on_push(self, push: Fields | None) -> None:
-        """Resolve the appends that a pushed frame answers; any other frame ends the stream.
+        """Resolve acknowledged appends; a sequence error or any other frame ends the stream.
 
         Pending appends are still answered after the stream has ended.
         """

@@ -264,7 +264,7 @@ class LiveNode:
         return await (await self.connection("reads")).ask(key, **fields)
 
     async def _connect(self, lane: Lane) -> None:
-        """Open a connection and log in. Raises UnsentError."""
+        """Open a connection and log in; a refused login may end the run. Raises UnsentError."""
         access = self.access
         if self._nodes.trouble:
             raise UnsentError("the run has ended")

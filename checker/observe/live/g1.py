@@ -70,7 +70,7 @@ class G1(clients.TopicClient):
         return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
     async def consume_in_group(self, name: str, most: int) -> None:
-        """Read from the group's committed position, and commit the new one, at one node."""
+        """Read up to `PAGES` pages at one node from the group's position, committing after each."""
         node, cursor = self.nodes.next_node(), None
         for _ in range(clients.PAGES):
             how = {"group": clients.GROUP} if cursor is None else {}

@@ -72,7 +72,7 @@ class G3(clients.TopicClient):
     # Routes
 
     async def discover_brokers(self, node: LiveNode) -> list[LiveNode]:
-        """Ask a node for the brokers, use them as the run's nodes, and return the live ones."""
+        """Ask a node for the cluster's nodes, use them in the run, and return the live ones."""
         brokers, alive = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"], []
         for each in brokers:
             if each["host"] and each["port"]:
@@ -220,7 +220,7 @@ class G3(clients.TopicClient):
     async def _committed_position(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
-        """Return the consumer group's committed position in a range, as a token and decoded.
+        """Return the consumer group's committed position in a range, as (token, decoded form).
 
         The server reveals it only when a stream is opened.
         """
@@ -313,7 +313,7 @@ class RangeReader(TopicReader):
         return is_empty
 
     async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
-        """Read one page of a range, and return whether the reader is at its end."""
+        """Read one page of a range; return whether it was empty and no records remain."""
         place = self._places[route.number]
 
         def advance_cursor(position: tuple[int, int]) -> str:

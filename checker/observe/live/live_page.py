@@ -88,7 +88,7 @@ def fault_labels(faults: Sequence[FaultSpan], seconds: float, width: int) -> Ite
 
 
 def _symptom_marks(same: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
-    """Return a caption for incidents with one symptom, and the times at which to mark them."""
+    """Return a caption for incidents with one symptom, and their distinct, rounded times."""
     caption = f"{len(same):,} {same[0].symptom}, marked when {MARKED.get(same[0].symptom, 'seen')}"
     places = {round(each.seconds / seconds * WIDTH) for each in same}
     return caption, [each / WIDTH * seconds for each in sorted(places)]

@@ -179,7 +179,7 @@ class Workload:
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_next(self, reader: TopicReader, *, is_final: bool = False) -> bool:
-        """Read once, and return whether the reader is at the end; keep any error on the reader."""
+        """Read once; return whether the reader is at the end; put a CallError in `reader.error`."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)

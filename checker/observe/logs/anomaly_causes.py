@@ -65,7 +65,7 @@ class Trail:
 
     @property
     def position(self) -> RecordPosition | None:
-        """The segment and offset where the record was last stored, or else last planned to be."""
+        """Where the record was last stored, or else last planned to be; None if unknown."""
         return max(reversed(self.positions), key=lambda each: each.is_certain, default=None)
 
 
@@ -165,7 +165,7 @@ class Tracer:
                             note_position_cause(trail, event, is_back=is_back)
 
     def traced_anomalies(self) -> Iterator[TracedAnomaly]:
-        """Yield the first `FOLLOWED` anomalies with their causes, once the log is judged."""
+        """Yield the first `FOLLOWED` anomalies with their causes. Judge the log first."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
             found, where = found or guess_cause(trail, self._judge.report), ""
@@ -179,10 +179,9 @@ class Tracer:
 
 
 def note_position_cause(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
-    """Record an event as a possible cause of a consumer group's wrong committed position.
+    """Record how `event` put a group's wrong position into a frontend's view.
 
-    The event puts that position into a frontend's view. `is_back` means that it replaces a later
-    position.
+    It was a refused commit, or replaced a later position (`is_back`), or is only a likely cause.
     """
     if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
         append_limited(

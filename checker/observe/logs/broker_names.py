@@ -39,7 +39,7 @@ class BrokerNames:
         self._is_met = False
 
     def rewrite_event(self, line: Line) -> bool:
-        """Make an event's broker names strings, in place; return whether any but `node` changed."""
+        """Turn an event's broker names into strings, in place; return if any but `node` changed."""
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._assign_name(node)
@@ -104,14 +104,14 @@ class BrokerNames:
         return dict(pairs) if is_map else pairs
 
     def _rename_in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
-        """Replace the broker names in a list, in place."""
+        """Replace the broker names in a list, in place, unless all are already strings."""
         for each in as_list(names):
             if type(each) is not str:
                 names[:] = map(self._assign_name, names)
                 return
 
     def _assign_name(self, term: object) -> object:
-        """Return the string for a name such as `{name, node}`; a string is returned unchanged."""
+        """Return a string for a structured broker name, remembering it; other values unchanged."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)

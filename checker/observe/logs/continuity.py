@@ -395,7 +395,7 @@ class LastStamps:
                 yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
     def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
-        """Store the logged state after a call; beyond `RANGES` ranges, drop the oldest."""
+        """Store the logged state after a call; keep only the `RANGES` ranges added last."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
         views, counts = self._views, self._counts

@@ -157,7 +157,7 @@ class CommandLog:
             self._report.add_impossible(violation)
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
-        """Apply a command; if its logged reply is wrong, report that and forget the state."""
+        """Apply a command; on a wrong reply, forget the state and report it, unless undecidable."""
         due = self._apply(command)
         is_due = due == reply or write_reply(due) == write_reply(reply)
         if not is_due and self._repairs and not self._has_all_entries:

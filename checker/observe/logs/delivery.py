@@ -63,7 +63,7 @@ class Duties:
     ranges: OrderedDict[RangeId, RangeDuty] = field(default_factory=OrderedDict)
 
     def duty_for(self, range_id: RangeId) -> RangeDuty:
-        """Return the offsets and the refresh of a range that the frontend must know about."""
+        """Return what the frontend must know of a range; an empty `RangeDuty` if nothing."""
         return self.ranges.get(range_id) or RangeDuty()
 
     def note_view(
@@ -143,7 +143,7 @@ class DeliveryChecker:
         self._count = 0
 
     def note_acknowledged(self, segment_id: SegmentId, new: Top) -> None:
-        """[RDG-37] Note an acknowledged offset, or one that a page read before that."""
+        """[RDG-37] Note an offset that was acknowledged, or read before its acknowledgement."""
         if (known := self._segments.get(segment_id)) is None:
             known = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
             insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
@@ -201,7 +201,7 @@ class DeliveryChecker:
 
 
 def note_omitted(record: Top, omission: Omission, *, is_due: bool) -> bool:
-    """Note an omitted record in its segment; return False if an earlier page already covers it."""
+    """Note a segment's first omitted record; return False if an earlier page already covers it."""
     # The page that read a record may have failed, or dropped it for its key.
     is_certain = is_due and omission.is_certain and record.place.name not in PAGES
     new = Omitted(record.offset, record.place, omission)

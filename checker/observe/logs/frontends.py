@@ -197,7 +197,7 @@ class FrontendLog:
     def _try_alternatives(
         self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
-        """Judge a call that differs from the reference; if allowed, report it as a variation.
+        """Judge a call that an exact replay did not match; if it is allowed, note the variation.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
@@ -271,7 +271,7 @@ class FrontendLog:
             self._states = outcome if is_small else []
 
     def _run_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> Outcome:
-        """Run a call from the known states; return next states, a mismatch, or why undecided."""
+        """Replay a call without logged states; return next states, a mismatch, or why undecided."""
         op = seen.op
         fronts = [BLANK] if op == "open" else self._states
         if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":

@@ -85,7 +85,7 @@ class Numbering:
         """How many lines could not be read. Each may have been an event of any node."""
 
     def deduplicate(self, events: Iterable[LogEvent]) -> Iterator[LogEvent]:
-        """Yield the events without repetitions, marking each one that follows lost events."""
+        """Yield the events that are not duplicates, marking each one that follows lost events."""
         for event in events:
             line, role = event.fields, (event.node, ROLES[event.name])
             number, last = line.get("n"), self._last.get(role)
@@ -223,7 +223,7 @@ class LogFile:
             return [error]
 
     def _parse_line(self, number: int, raw: bytes) -> Sequence[Item]:
-        """Return the objects in a line, ignoring text that a logger put around them."""
+        """Return a line's objects, mapped if there is a mapping; text around them is ignored."""
         if raw.startswith(b"{"):
             try:
                 found = log_format.parse_json(raw)
@@ -345,7 +345,7 @@ class LogFile:
         self._report.note_header(self._header)
 
     def _parse_event(self, number: int, name: str, line: Line) -> LogEvent:
-        """Parse a line into an event, count it, and update the file's header with its time."""
+        """Parse and count an event, update the file's header, and report any flaw of the log."""
         if self._header is None:
             said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
@@ -420,7 +420,7 @@ def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
 
 
 def is_logger_suffix(behind: str) -> bool:
-    """Return whether the text after a JSON object was added by a logger, and can be ignored."""
+    """Return whether the text after a JSON object looks like a logger's `{...}`, not an event."""
     is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 

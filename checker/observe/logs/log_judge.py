@@ -125,7 +125,7 @@ class EventLogJudge:
             self.segments.note_entry(event, vnode, *found)
 
     def _judge_store_event(self, event: LogEvent) -> None:
-        """Judge an event of a store, and update the facts about its segment."""
+        """Judge a store's event, and update its segment's facts; track at most `NODES` stores."""
         node = event.node
         if node not in self._stores:
             self._stores[node] = StoreJudge(self.report, event)
@@ -139,7 +139,7 @@ class EventLogJudge:
             self.segments.note_drop(event, parse_segment_id(event.fields["segment"], "segment"))
 
     def _judge_or_queue(self, event: LogEvent) -> None:
-        """Judge a call now, or queue it until the control plane entries it needs are read."""
+        """Judge a call, or queue it until its control plane entries come or the queue is full."""
         node, line = event.node, event.fields
         needed: Indexes = []
         if ("index" in line or line.get("effects")) and "command" in self.report.kinds:

@@ -250,7 +250,7 @@ class LogReport:
             yield CheckedShare(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
-        """Return the exit code, which is 0 only if the required invariants were fully judged.
+        """Return the exit code: 0 only if nothing failed and required checks were fully judged.
 
         By default an invariant is required only if it applied at least once, because a correct log
         may lack some kinds of events, such as heals.

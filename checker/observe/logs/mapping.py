@@ -150,7 +150,7 @@ class LogMapping:
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def ignores_line(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether the mapping has a `skip` pattern that matches this line, not a footer."""
+        """Return whether `skip` is set and the line is blank or matches it; False for a footer."""
         return (
             bool(self.skip) and not is_footer(value) and self.ignores(raw.decode(errors="replace"))
         )
@@ -238,7 +238,7 @@ class LogMapping:
 
 
 def is_footer(value: Line | None) -> bool:
-    """Whether a JSON object is the log's footer, which is recognised without a mapping rule."""
+    """Return whether a JSON object is the log's footer, which needs no mapping rule."""
     return value is not None and value.keys() == {"footer"}
 
 

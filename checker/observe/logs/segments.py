@@ -194,7 +194,7 @@ class Segments:
             self._report_or_defer(one, self._facts[one])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
-        """Raise to `edge` the offset below which no new segment of a range can start."""
+        """Raise the lowest start of a range's next segment to `edge`; keep `SEGMENTS` ranges."""
         self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
         if len(self._edges) > SEGMENTS:
             self._edges.popitem(last=False)
@@ -294,7 +294,7 @@ class Segments:
         self.add_claim(event, segment_id, "stored", last + 1)
 
     def note_eof(self, event: LogEvent, read: ReadEffect) -> None:
-        """Record an `eof` answer if it came from the primary, for an offset that it should hold.
+        """Record a segment's first `eof` from its primary for an offset that it should hold.
 
         This is only a sign of loss, because a new primary may still catch up.
         """
@@ -384,7 +384,7 @@ class Segments:
         return any(is_any or each.node in facts.replicas for each in answers)
 
     def decide_claims(self, *, is_last: bool = False) -> None:
-        """Decide the queued claims: store answers that frontends or the control plane reported.
+        """Check the store answers that others reported against the stores' own events, in order.
 
         Each is confirmed, refuted or left undecided. Stops at the first one that later events may
         still decide, unless `is_last` is set or the queue is full.
@@ -468,7 +468,7 @@ class Segments:
             self._judge_losses(*pair)
 
     def _report_or_defer(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
-        """Report a segment's proven permanent loss, or defer it until later commands are read."""
+        """Report a segment's permanent loss if proven, or defer it until more commands are read."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(permanent_losses(facts, margin), None)

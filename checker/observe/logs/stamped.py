@@ -76,7 +76,7 @@ def parse_stamped_call(event: LogEvent, seen: LoggedCall) -> StampedCall:
 def precheck_calls(
     events: Collection[LogEvent], options_at: Callable[[str], Options | None]
 ) -> None:
-    """Parse and replay each call with logged states, and store it in `event.prepared`.
+    """Parse and replay each call that has logged states; store the result in `event.prepared`.
 
     A call that does not match here is judged later, in log order. `options_at` returns a frontend's
     currently known options, which are assumed for its upcoming produce calls.
@@ -112,7 +112,7 @@ def none_if_malformed(work: Callable[..., Value], *given: object) -> Value | Non
 
 
 def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend | None:
-    """Replay a call on the reference from its logged state; a produce also gets `call.options`.
+    """Replay a call on the reference from its logged state; set `call.options` for a produce.
 
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
     if it does not, or if the call depends on earlier events.

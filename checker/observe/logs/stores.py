@@ -38,7 +38,7 @@ class CopyState(NamedTuple):
 
 
 def copy_after(event: LogEvent, segment_id: SegmentId) -> CopyState | None:
-    """Return the state of a copy after a store's event, or None if the request failed."""
+    """Return the state of a copy after a store's event; None after an error other than `sealed`."""
     line, place = event.fields, event.place
     if place.name == "copy":
         return CopyState(segment_id, whole(field(line, "end", ""), "end"), False, place)

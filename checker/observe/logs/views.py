@@ -34,7 +34,7 @@ class Views:
     def check_installed(
         self, event: LogEvent, after: Stamp, indexes: Mapping[VnodeId, int]
     ) -> None:
-        """Remember an installed view; report it if one read at the same log index differs.
+        """Remember an installed view; report it if an earlier view of that log index differs.
 
         A vnode that was not reached has the index 0, and is skipped.
         """

@@ -126,7 +126,7 @@ def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
 
 
 def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
-    """Return as harm the first request ranked differently in `twin`, if it is worse in `run`.
+    """Return a harm if the first request to differ from `twin` is worse, and follows a mismatch.
 
     `twin` is the same schedule, played by the reference.
     """

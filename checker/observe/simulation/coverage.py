@@ -145,7 +145,7 @@ class ReferenceCoverage:
             self.begin_call()
 
     def begin_call(self) -> None:
-        """Start a frontend's call: count the branches hit so far as reached, but not by it."""
+        """Start a frontend's call; earlier branches count as reached, but not by this call."""
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()

@@ -115,7 +115,7 @@ class LocalMember:
         effects: Environment,
         log: LoggedView | None,
     ) -> CallOutput:
-        """Run the call's function. If a defective broker raises, the reply is `Crashed`."""
+        """Run the call's function. If a defective frontend raises, the reply is `Crashed`."""
         del node, log
         try:
             front, reply = self._operations[op].run(front, args, effects)

@@ -32,7 +32,7 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
-    """Add the first broken invariant to `run.harm`, unless it has a mismatch, harm or repairs.
+    """Add the first violation to `run.harm`, unless the run has a mismatch, harm or repairs.
 
     Isolated harm does not count here, because it causes no other violation.
 

@@ -59,7 +59,7 @@ def _play_actions(cluster: Simulation, *, until_departure: bool) -> None:
 
 
 def create_topics(cluster: Simulation) -> None:
-    """Create each topic. If offsets are to start above 0, also create its first segment."""
+    """Create each topic; if offsets are to start above 0, register its first segment too."""
     setup = cluster.setup
     for topic in setup.topics:
         cluster.apply(CreateTopic(topic, BITS))

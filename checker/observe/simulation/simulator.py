@@ -184,7 +184,7 @@ class Simulation(Traced):
         self._waited: Counter[str] = Counter()
 
     def close_down(self) -> None:
-        """End the run, and break reference cycles so that its memory is freed at once."""
+        """Store the run's final counts, and break reference cycles to free its memory at once."""
         self.run.judged["acknowledged"] = len(self.history.acknowledged)
         self.run.events = self.events
         self.rules, self._queue = REFERENCE, []

@@ -165,7 +165,7 @@ class RaftLog:
         return new
 
     def _lifetime_after(self, segment: Segment | None) -> Lifetime:
-        """Return the target's new `Lifetime`. The upper layer proves that a new one is unopened."""
+        """Return the target's new `Lifetime`; assume that a newly listed one was never opened."""
         if segment is None:
             return replace(self.old, is_listed=False)
         start, edge, replicas, moves, size, sealed_at = entry_of(segment)
@@ -300,7 +300,7 @@ def log_is_read(scene: Scene) -> None:
 
 
 def disks_are_swept(scene: Scene) -> None:
-    """Prove the step in which the sweep reads the log, and chooses the copies to delete.
+    """Prove the step in which the sweep reads the control plane, and chooses copies to delete.
 
     It has listed the disks before, and the vnode may fail to answer.
     """

@@ -86,7 +86,7 @@ def claim_valid_plan(
 
 
 def _any_heads(scene: Scene) -> tuple[Metadata, list[Listed]]:
-    """Return a view of two ranges, and its heads. All segments of `RANGE` share their replicas."""
+    """Return arbitrary metadata of two ranges, and its heads; `RANGE`'s segments share replicas."""
     listed = scene.entries("view", "replica") + scene.neighbours(0, has_head=True)
     return scene.metadata_with(listed), [each for each in listed if each[1].length is None]
 
@@ -96,6 +96,7 @@ def _any_health_beliefs(scene: Scene, metadata: Metadata) -> tuple[Any, Any]:
     brokers = tuple(each for it in metadata.segments.values() for each in it.replica_set)
 
     def failed() -> Iterator[tuple[SegmentId, Broker]]:
+        """Yield any subset of the copies of the range's active segments, as failed ones."""
         for each, it in metadata.segments.items():
             if it.length is None and each.range_id is RANGE:
                 yield from ((each, b) for b in AnySubset(scene, "failed is", it.replica_set))

@@ -37,12 +37,12 @@ def integer_if(condition: Formula, then: int, otherwise: int) -> int:
 
 
 def flag_of(name: str, *given: int) -> str:
-    """Return an unknown predicate, applied to integers. Its name contains `is_` or `has_`."""
+    """Return the SMT-LIB term that applies the unknown predicate or function `name` to integers."""
     return f"({name}/{len(given)} {' '.join(map(smt_term, given))})"
 
 
 def integer_of(name: str, *given: int) -> int:
-    """Return an unknown function from integers to an integer, applied to these."""
+    """Return the value of the unknown integer function `name` for the arguments `given`."""
     return smt_integer(flag_of(name, *given))
 
 

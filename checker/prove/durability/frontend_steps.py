@@ -167,7 +167,7 @@ class AnyFrontend:
             )
 
     def claim_horizon(self, after: Frontend, learned: Learned | None) -> None:
-        """Record the proof goal that a call changes the view and the mark by an abstract step."""
+        """Record the proof goal that a call changes view and durable offset by an abstract step."""
         old, new = (
             Horizon(newest_in(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
         )
@@ -213,6 +213,7 @@ class AnyFrontend:
 
 
 def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[control_steps.SegmentCommand, ...]:
+    """Return four symbolic commands for one segment: register, seal, move and delete."""
     segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
     move = SetSegmentReplicas(segment_id, replicas)
     if scene.counts_moves:

@@ -120,7 +120,7 @@ def a_sealed_segment_has_a_whole_copy(it: Lifetime) -> Formula:
 
 
 def a_sealed_segment_commits_nothing_above_its_edge(it: Lifetime) -> Formula:
-    """[ROL-35] Its primary is fenced at the edge, or a replica of every majority at or below it.
+    """[ROL-35] The primary, or a replica of every majority, is fenced at or below a sealed edge.
 
     That also holds after the segment has expired.
     """
@@ -176,7 +176,7 @@ def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
 
 
 def a_listed_replica_holds_its_share(it: Lifetime, broker: int) -> Formula:
-    """[HEA-17] It holds the whole sealed segment, or is a first replica with all that it took."""
+    """[HEA-17] A replica has the whole sealed segment, or is a first replica with all it took."""
     is_whole = all_of(it.is_sealed, _holds(it, broker, it.edge))
     is_intact = all_of(
         _is_among(broker, it.first_replicas), _holds(it, broker, it.taken_by(broker))
@@ -252,7 +252,7 @@ def a_sent_copy_was_written(it: Lifetime, start: int, end: int) -> Formula:
 
 
 def a_replica_confirms_only_what_it_took(it: Lifetime, broker: int, end: int) -> Formula:
-    """[ROL-32] Its answer to a batch lies within what it took before its first fence."""
+    """[ROL-32] A replica confirms only records that it took before its first fence."""
     return all_of(it.is_opened, ascending(end, it.taken_by(broker)))
 
 
@@ -344,12 +344,12 @@ def only_expired_records_are_removed(it: Lifetime) -> Formula:
 
 
 def each_step_is_one_of_the_abstract_log(is_so: Formula) -> Formula:
-    """[REP-10] A command, sweep, new mark or read meets the condition of an abstract step."""
+    """[REP-10] Each command, sweep, new durable mark or read is a step of the abstract log."""
     return is_so
 
 
 def a_segment_is_opened_once(was_opened: Formula) -> Formula:
-    """[REP-10] The upper layer proves this of each new segment, and the lower one assumes it."""
+    """[REP-10] A new segment was never opened before: the upper layer proves it for the lower."""
     return negation(was_opened)
 
 
@@ -393,7 +393,7 @@ def is_committed(it: Lifetime, end: int) -> Formula:
 
 
 def are_replicas(it: Lifetime, brokers: Brokers) -> Formula:
-    """Return the formula that `brokers` are different, and as many as the segment was opened on."""
+    """Return the formula that `brokers` are distinct, and as many as the first replicas."""
     return len(brokers) == len(it.first_replicas) and are_different(brokers)
 
 
@@ -416,7 +416,7 @@ def _is_kept(it: Lifetime) -> Formula:
 
 
 def _is_closed_at(it: Lifetime, edge: int) -> Formula:
-    """Return the formula that the primary, or one of every majority, is fenced within `edge`."""
+    """Return whether the primary, or a replica of each majority, is fenced at or below `edge`."""
     closed = [
         all_of(it.copy_at(each).is_fenced, ascending(it.taken_by(each), edge))
         for each in it.first_replicas
@@ -432,6 +432,7 @@ def _holds(it: Lifetime, broker: int, end: int) -> Formula:
 
 
 def _has_the_seal(it: Lifetime, entry: ListEntry) -> Formula:
+    """Return whether a sealed entry has the true edge, seal time and size (or 0 if expired)."""
     assert entry.edge is not None, "the entry is sealed"
     has_size = any_of(equal(entry.size, it.size), all_of(it.is_expired, equal(entry.size, 0)))
     return all_of(equal(entry.edge, it.edge), equal(entry.sealed_at, it.sealed_at), has_size)

@@ -121,7 +121,7 @@ def _reference_function(name: str) -> Callable[..., Frontend]:
 
 
 def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Run any of `HELPERS`; claim it changes only its listed fields. `head` makes any `Head`."""
+    """Claim that each of `HELPERS` changes only its listed fields. `head` makes a symbolic head."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", "durable", *(() if helper.reads_view else ("view",)))
@@ -170,7 +170,7 @@ def helper_stubs() -> dict[str, object]:
 
 
 def candidate_stubs() -> dict[str, object]:
-    """Return stubs by which a failover asks any replicas of any heads.
+    """Return stubs that let a failover ask any subset of the replicas of any head.
 
     The step `a failover begins` proves that this includes what the functions return.
     """

@@ -88,13 +88,14 @@ def _any_reader(
 
 
 def _claim_read(scene: Scene, front: Frontend, call: str, *asked: object, has_record: bool) -> None:
-    """Make a call. Claim that it asks only for what may be served, and gives only what it got.
+    """Make a read call; claim that it asks stores only for servable records and invents none.
 
     The first store that it asks answers with one record if `has_record`, and all others with `eof`.
     """
     metadata, given = metadata_of(front.view, TOPIC), list[Record]()
 
     def serve(_broker: Broker, segment_id: SegmentId, at: Offset, most: Count) -> ReadReply:
+        """Claim that the abstract log allows this read; answer with at most one record in all."""
         own = [each.seq for each in metadata.segments if each.range_id == segment_id.range_id]
         horizon = Horizon(max(own), front.durable.get(segment_id.range_id, 0))
         it = abstract_log.entry_in(metadata, segment_id)

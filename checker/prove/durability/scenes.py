@@ -205,6 +205,7 @@ class Scene:
         self.claims.append((part, self._condition(part, segment_id, *given)))
 
     def _condition(self, part: Part, segment_id: SegmentId, *given: object) -> Formula:
+        """Return the formula that one part of the invariant holds for a segment."""
         return _condition_formula(part, _to_hashable((segment_id, self.replicas, *given)))
 
     def conclude(self, part: Part, *given: object) -> None:
@@ -242,7 +243,7 @@ class Scene:
         return it
 
     def segment(self, name: str, range_id: RangeId, on: str = "", *, is_active: bool) -> Segment:
-        """Return any active or sealed segment, on brokers of its own or on `spares(on)`."""
+        """Return a symbolic segment: on new symbolic brokers, or on `spares(on)` if `on` is set."""
         replicas = self.brokers(f"{name}.replica") if not on else self.spares(on)[: self.replicas]
         start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
         if is_active:
@@ -270,7 +271,7 @@ class Scene:
     def listing(
         self, name: str, range_id: RangeId, sealed: int, on: str = "", *, has_head: bool
     ) -> list[Listed]:
-        """Return so many sealed segments of a range, by ascending id, and a head if asked."""
+        """Return `sealed` sealed segments of a range, by ascending id, and a head if `has_head`."""
         if range_id is not RANGE:
             self.draw.assume(lambda: range_id.seq != RANGE.seq)
         found: list[Listed] = []
@@ -283,17 +284,17 @@ class Scene:
         return found
 
     def neighbours(self, sealed: int, *, has_head: bool) -> list[Listed]:
-        """Return either no segment of the range `OTHER`, or such a `listing` of it."""
+        """Return no segments of `OTHER`, or `sealed` sealed ones and, if `has_head`, a head."""
         has_any = self.may("another range lists segments")
         return self.listing("other", OTHER, sealed * has_any, has_head=has_head and has_any)
 
     def metadata_with(self, listed: Iterable[Listed]) -> Metadata:
-        """Return what a coordinator's view has of two active ranges, and assume it to be valid."""
+        """Return metadata of two active ranges with the `listed` segments, assumed to be valid."""
         valid = [self.assume_listed(*each) for each in listed]
         return metadata_of(view_with(valid, {RANGE: WHOLE, OTHER: WHOLE}), TOPIC)
 
     def assume_in_order(self, listed: list[Listed]) -> list[Listed]:
-        """Assume of a range's listed segments what the upper layer proves: none overlap."""
+        """Assume that a range's listed segments are in order and do not overlap; return them."""
         ends = [at for _, it in listed for at in entry_of(it)[:2] if at is not None]
         self.draw.assume(lambda: all(low <= high for low, high in pairwise(ends)))
         return listed
@@ -432,11 +433,11 @@ class Scene:
 
     @property
     def has_tails(self) -> bool:
-        """Whether a repair is on that copies records past a latch."""
+        """Whether a repair is on that copies records beyond the end at which a log was fenced."""
         return self.rules.confirmed_end is not None
 
     def copy(self, segment_id: SegmentId, broker: Broker, name: str, kinds: int = 4) -> Log | None:
-        """Return an arbitrary copy of a segment at a broker, of one of the first `COPY_KINDS`.
+        """Return a broker's arbitrary copy of a segment, or None, from `COPY_KINDS[:kinds]`.
 
         Three kinds are enough for a function that cannot tell a healed copy from a fenced one.
         """

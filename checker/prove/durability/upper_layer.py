@@ -71,7 +71,7 @@ TARGET = unknown("target.range"), unknown("target.seq")
 
 
 def records_stay_in_the_log_until_a_request_covers_them(_: World, it: Past) -> Formula:
-    """[HEA-23] Until then a segment is listed whole, and no copy with records is discarded."""
+    """[HEA-23] Until a request covers it, a segment is listed whole, and no record is discarded."""
     is_whole = all_of(it.entry.is_listed, equal(it.entry.start, it.first))
     is_stored = implies(it.is_discarded, it.entry.is_sealed, equal(it.first, it.entry.end))
     return implies(all_of(it.is_opened, negation(it.is_covered)), is_whole, is_stored)
@@ -87,7 +87,7 @@ def segments_share_no_offset(_: World, one: Past, other: Past) -> Formula:
 
 
 def what_a_consumer_was_given_stays_in_the_log(_: World, it: Past) -> Formula:
-    """[REP-6] It lies below its segment's edge, or below what the segment has committed."""
+    """[REP-6] Each delivered record lies below its segment's edge, or below its committed end."""
     return implies(it.is_opened, ascending(it.given, it.entry.end))
 
 
@@ -124,7 +124,7 @@ def the_newest_segment_stays_listed(world: World, it: Past) -> Formula:
 
 
 def a_range_has_keys_and_a_used_id(world: World, it: Block) -> Formula:
-    """[RNG-8] So the next range id is a new one."""
+    """[RNG-8] A range that was made has keys, and an id lower than the next range id."""
     return implies(
         it.is_made, ascending(it.low + 1, it.high), ascending(it.seq + 1, world.next_range)
     )
@@ -156,6 +156,7 @@ AbstractStep = Callable[[World, Past, Entry], Taken]
 
 
 def _segment_opens(world: World, old: Past, new: Entry) -> Taken:
+    """Return the condition under which the segment `new` may open, and the world after that."""
     opened = old._replace(entry=new, is_opened=True, first=new.start, given=new.start)
 
     def newest(range_seq: int) -> int:
@@ -166,25 +167,30 @@ def _segment_opens(world: World, old: Past, new: Entry) -> Taken:
 
 
 def _segment_grows(world: World, old: Past, new: Entry) -> Taken:
+    """Return the condition under which a segment may grow to `new`, and the world after that."""
     return abstract_log.grows(old.entry, new), _with_segment(world, old._replace(entry=new))
 
 
 def _segment_expires(world: World, old: Past, new: Entry) -> Taken:
+    """Return the condition under which a segment may expire, and the world after that."""
     left = old.entry._replace(is_listed=new.is_listed, start=old.entry.end)
     condition = abstract_log.expires(_listing(world), old.entry, new, old.is_covered)
     return condition, _with_segment(world, old._replace(entry=left))
 
 
 def _request_covers(world: World, old: Past, _: Entry) -> Taken:
+    """Return the condition and result of the step in which a request to delete covers a segment."""
     return old.is_opened, _with_segment(world, old._replace(is_covered=True))
 
 
 def _copies_are_discarded(world: World, old: Past, _: Entry) -> Taken:
+    """Return the condition under which a segment's copies may go, and the world after that."""
     condition = all_of(old.is_opened, abstract_log.may_discard(old.entry))
     return condition, _with_segment(world, old._replace(is_discarded=True))
 
 
 def _horizon_moves(world: World, it: Past, _: Entry) -> Taken:
+    """Return the condition under which the horizon may move, and the world after that."""
     old, new = world.horizon, Horizon(unknown("new.newest"), unknown("new.mark"))
     is_committed = all_of(
         it.is_opened, equal(it.entry.range_seq, READ), ascending(new.mark, it.entry.end)
@@ -195,6 +201,7 @@ def _horizon_moves(world: World, it: Past, _: Entry) -> Taken:
 
 
 def _consumer_reads(world: World, old: Past, _: Entry) -> Taken:
+    """Return the condition under which a consumer may read a segment, and the world after that."""
     end, is_read = unknown("read.end"), all_of(old.is_opened, equal(old.entry.range_seq, READ))
     given = integer_if(ascending(end, old.given), old.given, end)
     condition = all_of(is_read, abstract_log.may_serve(world.horizon, old.entry, end))
@@ -202,7 +209,7 @@ def _consumer_reads(world: World, old: Past, _: Entry) -> Taken:
 
 
 def _ranges_are_reshaped(parents: int, world: World, *_: object) -> Taken:
-    """Return a split if there is one parent, and a merge if there are two."""
+    """Return the condition of a split (one parent) or a merge (two), and the world after it."""
     old = [world.block(unknown(f"parent {n}.seq")) for n in range(parents)]
     new = [_any_block("new_", unknown(f"child {n}.seq")) for n in range(3 - parents)]
     changed = [
@@ -220,13 +227,14 @@ def _ranges_are_reshaped(parents: int, world: World, *_: object) -> Taken:
     return abstract_log.reshapes(_listing(world), old, new, after.next_range), after
 
 
-def _range_ids_are_skipped(world: World, *_: object) -> Taken:
+def _skip_range_ids(world: World, *_: object) -> Taken:
+    """Return the step in which the next range id may advance without a new range."""
     after = world._replace(next_range=unknown("new.next_range"))
     return ascending(world.next_range, after.next_range), after
 
 
 def _topic_is_created(world: World, *_: object) -> Taken:
-    """Return the first state: one range and no segment."""
+    """Return the condition for creating the topic, and the first state: one range, no segment."""
     root, never = (
         world.block(unknown("root.seq")),
         dict.fromkeys(("is_opened", "is_discarded"), False),
@@ -254,16 +262,19 @@ def prove_abstract_step(step: AbstractStep, scene: Scene) -> None:
     scene.example = _take_step(step, _with_one_segment(world))[0]
     scene.assumed, after = _take_step(step, world)
     for part in PARTS:
-        scene.conclude(part, after, *_variables(after, _kinds_of(part), "any")[1])
+        scene.conclude(part, after, *_variables(after, _quantified_types(part), "any")[1])
     if step is _segment_opens:
         scene.conclude(a_segment_is_opened_once, world.segment(*TARGET).is_opened)
 
 
 def _take_step(step: AbstractStep, world: World) -> tuple[list[Formula], World]:
-    """Return a step's condition with the invariant before it, and the state after it."""
+    """Return what a step assumes (its condition and the invariant), and the state after it."""
     condition, after = step(world, world.segment(*TARGET), _any_entry("new_", *TARGET))
     parts = () if step is _topic_is_created else PARTS
-    return [condition, *(_for_all(world, _kinds_of(it), partial(it, world)) for it in parts)], after
+    return [
+        condition,
+        *(_for_all(world, _quantified_types(it), partial(it, world)) for it in parts),
+    ], after
 
 
 def _with_one_segment(world: World) -> World:
@@ -271,24 +282,26 @@ def _with_one_segment(world: World) -> World:
     it, blocks = world.segment(*TARGET), (world.block(0), world.block(1))
 
     def segment(*names: int) -> Past:
+        """Return a segment's past: only `TARGET` can be opened, and none is discarded."""
         is_it = all_of(all_equal(names, TARGET), it.is_opened)
         entry = Entry(names[0], names[1], all_of(is_it, it.entry.is_listed), *it.entry[3:])
         return it._replace(entry=entry, is_opened=is_it, is_discarded=False)
 
     def block(seq: int) -> Block:
+        """Return the range numbered `seq`: only 0 and 1 exist, and have no ancestors."""
         found: Block = either(equal(seq, 0), *blocks)
         return found._replace(seq=seq, is_made=ascending(0, seq, 1), has_ancestor=lambda _: False)
 
     return world._replace(segment=segment, block=block, newest=lambda _: TARGET[1])
 
 
-def _kinds_of(part: Part) -> list[type]:
-    """Return what a condition is about: `Past` for each segment, and `Block` for each range."""
+def _quantified_types(part: Part) -> list[type]:
+    """Return what a condition is quantified over: the types of its parameters."""
     return [each for each in get_type_hints(part).values() if each in {Past, Block}]
 
 
 def _variables(world: World, kinds: list[type], name: str) -> tuple[list[int], list[Any]]:
-    """Return new unknowns, and the segment or range that they name for each of `kinds`."""
+    """Return new unknowns, and for each of `kinds` the segment or range that they identify."""
     numbers, found, places = list[int](), list[Any](), count()
     for kind in kinds:
         own = [unknown(f"{name}.{next(places)}") for _ in range(2 if kind is Past else 1)]
@@ -314,6 +327,8 @@ def _listing(world: World) -> Listing:
 
 
 def _with_segment(world: World, new: Past) -> World:
+    """Return the world in which `new` replaces the segment with the same range and number."""
+
     def segment(range_seq: int, seq: int) -> Past:
         is_it = all_of(equal(range_seq, new.entry.range_seq), equal(seq, new.entry.seq))
         found: Past = either(is_it, new, world.segment(range_seq, seq))
@@ -354,7 +369,7 @@ _ABSTRACT: Mapping[str, AbstractStep] = {
     "copies are discarded": _copies_are_discarded,
     "a range splits": partial(_ranges_are_reshaped, 1),
     "two ranges merge": partial(_ranges_are_reshaped, 2),
-    "range ids are skipped": _range_ids_are_skipped,
+    "range ids are skipped": _skip_range_ids,
     "a horizon moves": _horizon_moves,
     "a consumer reads": _consumer_reads,
 }

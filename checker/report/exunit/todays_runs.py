@@ -50,7 +50,7 @@ class HarmfulRun:
 
 
 def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
-    """Search a scripted scope; return its shortest run that harms a client, or None."""
+    """Return a script's shortest harmful run, or None; raise KeyboardInterrupt if cut short."""
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"

@@ -496,7 +496,7 @@ def reserve_slot(
 
 
 def insert_states(context: int) -> int:
-    """Add the new input states to the visited set, from index FIRST until its index is full.
+    """Add unseen input states to the visited set, from number FIRST on, until the set is full.
 
     To hide memory latency, the loop works on three states at once. It prefetches the index entry
     for one, prefetches the stored state for another, and compares the third. A state is left to

@@ -320,6 +320,7 @@ class ResultCache:
             slots[(slot - base) // WORD] = information
 
     def _append_outcomes(self, made: "array[int]") -> None:
+        """Append packed outcomes to the cache's array of outcomes, growing it if needed."""
         used = self._outcome_count * (self.layout.words + 1)
         self._outcomes.ensure_size(used + len(made))
         self._outcomes.view[used : used + len(made)] = memoryview(made)
@@ -416,7 +417,7 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
 def _merge_subsets(
     groups: list[tuple[frozenset[int], tuple[int, ...]]],
 ) -> list[tuple[frozenset[int], tuple[int, ...]]]:
-    """Merge a group of steps into another one if that reads all of its state variables too."""
+    """Merge each group of steps into a group that reads at least the same variables, if any."""
     hosts: list[tuple[frozenset[int], tuple[int, ...]]] = []
     for parts, steps in sorted(groups, key=lambda group: (-len(group[0]), group[1])):
         for index, (host, carried) in enumerate(hosts):
@@ -462,7 +463,7 @@ class GroupedCache(ResultCache):
         return GroupedCache(self._steps, groups)
 
     def _evaluate_steps(self, count: int, moved: int) -> None:
-        """Cache the missing results of the groups' steps, or of their guards if `moved` is set."""
+        """Cache the missing results of the groups' steps, or of their guards if `moved` > 0."""
         view, steps = self._context.view, self._steps
         view[k.NEXT], view[k.MOVED] = 0, moved
         while view[k.NEXT] < count:

@@ -179,7 +179,7 @@ class Partition:
         self._log.ensure_size((self.count + rows) * self.words)
 
     def _add_portion(self, machine: Kernels, last: int, portion: int) -> None:
-        """Add those of the `last` input states whose hash falls into slice number `portion`."""
+        """Add the input states, up to index `last`, whose hash falls into slice `portion`."""
         context, view, start = self._context, self._context.view, 0
         while start < last:
             self.attach(view, portion)

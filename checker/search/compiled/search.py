@@ -579,6 +579,7 @@ def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits)
     table.add_states(search.machine, (rows.address, len(images)))
 
     def prepare(number: int, view: memoryview) -> None:
+        """Give a partition's kernel the table of targets, and a scratch buffer."""
         table.attach(view)
         view[k.TO] = scratch[number].address
 
@@ -620,6 +621,7 @@ def _matching_states(
 
 
 def _merge_hits(left: Hits, right: Hits) -> Hits:
+    """Return, for each partition, the sorted union of two lists of state positions."""
     return tuple(sorted({*old, *new}) for old, new in zip(left, right, strict=True))
 
 

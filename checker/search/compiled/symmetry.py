@@ -44,10 +44,12 @@ class CompiledSymmetricSearch(Compiled):
         super()._finish_round()
 
     def _expand(self, context: int) -> None:
+        """Generate successors, and replace each by its canonical form under the symmetries."""
         super()._expand(context)
         self.machine.canonicalise(context)
 
     def _expand_misses(self, context: int) -> None:
+        """Generate the successors skipped at cache misses, and put them into canonical form."""
         super()._expand_misses(context)
         self.machine.canonicalise(context)
 

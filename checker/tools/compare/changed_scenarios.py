@@ -35,7 +35,7 @@ Message = dict[str, Any]
 
 
 def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
-    """Return a factory for the broker that represents a version in conformance tests.
+    """Return a factory for the adapter that represents a version in conformance tests.
 
     Returns None if the version's defect or remedy cannot be put into a broker.
     """
@@ -78,7 +78,7 @@ class Suite:
         return self._walk(*self._walks[name])
 
     def play(self, scenario: Any, steps: Steps, broker: object) -> "Conversation":  # noqa: ANN401
-        """Play the given steps of a scenario against a broker, and return the conversation."""
+        """Play the given steps of a scenario against a frontend, and return the conversation."""
         bench = self._bench(lambda: self._channel(broker), self._limits, keep_lines=True)
         played = bench.play(scenario, steps, "L3")
         return Conversation(played.finding, steps, [message for _, message in played.lines])
@@ -117,7 +117,7 @@ class WatchedBroker:
         """The recorded function calls, by the id of the message that caused them."""
 
     def handle(self, message: Message, effect: object) -> object:
-        """Pass a message to the broker, recording its function calls, and return its answer."""
+        """Pass a message to the frontend, recording its function calls, and return its answer."""
         with record_calls(self._version) as self.calls[message.get("id")]:
             return self._broker.handle(message, effect)
 
@@ -161,7 +161,7 @@ class Suites:
         return result
 
     def _cross_play(self, name: str, scenarios: dict[int, Any], result: Comparison) -> None:
-        """Play each version's scenario against both brokers; add the differences to `result`.
+        """Play each version's scenario against both versions; add the differences to `result`.
 
         A version that only adds a defect or a remedy to the working copy has no suite of its own.
         """
@@ -184,13 +184,13 @@ class Suites:
             result.differences.append(told)
 
     def _play_both(self, side: int, scenario: object, steps: Steps) -> list[Conversation]:
-        """Play steps of one version's scenario against the brokers of both versions."""
+        """Play steps of one version's scenario against the frontends of both versions."""
         return [self.suites[side].play(scenario, steps, each.broker()) for each in self.suites]
 
     def _environment_difference(
         self, name: str, scenarios: dict[int, Any], own: dict[int, Conversation]
     ) -> Comparison:
-        """Explain why a scenario runs differently in two versions whose brokers behave alike.
+        """Explain why a scenario runs differently in two versions whose frontends act alike.
 
         The cause is then a change in the scenario itself, or in the simulated control plane or
         stores.
@@ -215,7 +215,7 @@ class Suites:
         steps: Steps,
         kind: Kind,
     ) -> VersionDifference:
-        """Play steps on which the two brokers differ; return the difference with its cause."""
+        """Play steps on which the two versions differ; return the difference with its cause."""
         suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
         last = calls_to_divergence(old, new)[-1]
@@ -227,7 +227,7 @@ class Suites:
         return difference_entry(kind, cause, scenario.id, (old, new), cases)
 
     def shrink(self, found: VersionDifference) -> VersionDifference:
-        """Shrink a difference between brokers by removing the steps that it does not need."""
+        """Shrink a difference between the versions by removing the steps that it does not need."""
         name = found.scenarios[0]
         side = int(name not in self.suites[0].names)
         scenario = self.suites[side].scenario(name)

@@ -168,7 +168,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
 
 
 def load_suites(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:
-    """Return both versions' suites; if one has no broker, note that in `result` and return None."""
+    """Return both versions' suites; None, noted in `result`, if no frontend can play a version."""
     found = []
     for version in pair:
         broker = broker_factory(version)

@@ -94,7 +94,7 @@ class ComparisonReport:
         return page.rstrip()
 
     def _abridged(self, lines: Sequence[str]) -> list[str]:
-        """Return the first few lines, shortened; in a verbose report, all of them."""
+        """Return the first few lines, shortened, and a count of the rest; if verbose, all lines."""
         if self.is_verbose:
             return [*lines]
         shown = [x if len(x) <= WIDTH else f"{x[:WIDTH]}..." for x in lines[: FEW + 1]]

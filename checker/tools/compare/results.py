@@ -145,7 +145,7 @@ class Comparison:
         return "undetermined" if self.gaps else "same"
 
     def failed_by(self, broker: str) -> list[ScenarioVerdicts]:
-        """Return the scenarios of the other version that the `old` or `new` broker fails."""
+        """Return the scenarios of the other version that the `old` or `new` frontend fails."""
         others = (each for each in self.verdicts if each.suite != broker)
         return [each for each in others if getattr(each, broker) != "pass"]
 

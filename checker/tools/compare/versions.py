@@ -322,7 +322,7 @@ class Pair:
 
     @property
     def is_repair(self) -> bool:
-        """Whether only the new version has repairs."""
+        """Whether the two versions differ in their repairs."""
         return self.old.repairs != self.new.repairs
 
 

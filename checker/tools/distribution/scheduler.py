@@ -131,7 +131,7 @@ def _refuse_other_python(name: str, version: str) -> None:
 
 @contextmanager
 def _silence_dask() -> Iterator[None]:
-    """Silence the logs and warnings of Dask; this program reports errors itself, in one line."""
+    """Silence all logging and Dask's warnings; this program reports errors itself, in one line."""
     before = logging.root.manager.disable
     logging.disable()
     try:

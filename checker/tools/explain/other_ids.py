@@ -217,13 +217,13 @@ def describe_level(name: str) -> Facts:
 
 
 def broker_names() -> Iterator[str]:
-    """Yield the ids and titles of the defective brokers, except those that also name a defect."""
+    """Yield the ids and titles of the defective frontends, except those that also name a defect."""
     names = (name for each in (*FAULTY_BROKERS, *ACCEPTED) for name in (each.name, each.title))
     return (name for name in names if defect_named(name) is None)
 
 
 def describe_broker(name: str) -> Facts:
-    """Describe a defective broker, given its id or its title."""
+    """Describe a defective frontend, given its id or its title."""
     broker = next(it for it in (*FAULTY_BROKERS, *ACCEPTED) if name in {it.name, it.title})
     said = broker.sentence or f"the reference itself, with its finding {broker.hole}"
     yield "the defect", f"{broker.name} {broker.title}: {said}"

@@ -180,7 +180,7 @@ class CallStepper:
                     yield name, item, one
 
     def _snapshot(self, step: AnyStep | None, heard: Heard) -> CaseSnapshot:
-        """Return the case runner's current state, as it is after `step`."""
+        """Return what the explorer shows after `step`: the cluster, its state and the choices."""
         run = self._run
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
         now, topics = (

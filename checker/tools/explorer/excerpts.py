@@ -41,7 +41,7 @@ class Excerpt:
     report: list[str]
 
     def pack(self) -> str:
-        """Return the excerpt compressed and encoded for use in a link."""
+        """Return the excerpt compressed and encoded for a link. Raises ExplorerError if too big."""
         text = json.dumps(astuple(self), separators=(",", ":"))
         if len(text) > FILE_BYTES:
             raise ExplorerError("these events are too large to draw: use `malachi-model judge`")

@@ -90,7 +90,7 @@ def excerpt_of_text(name: str, text: str) -> Excerpt:
 
 
 def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
-    """Judge a log; return its report, its first impossible event or else harm, and that event.
+    """Judge a log; return its report, its first violation or None, and the violation's event.
 
     Without a violation, the event is the last one that concerns a range.
     """
@@ -174,7 +174,7 @@ class Frames:
         raise log_changed_error(min(due))
 
     def _is_relevant(self, event: LogEvent) -> bool:
-        """Return whether an event must be drawn, is an open or snapshot, or affects the ranges."""
+        """Return whether an event is pinned, is an `open` or `snapshot`, or affects the ranges."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True

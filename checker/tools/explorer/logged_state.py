@@ -105,7 +105,7 @@ class LoggedState:
                     self._apply_command(each.get("request"), each.get("reply"))
 
     def record_frontend(self, event: LogEvent, stamp: Stamp) -> None:
-        """Store `stamp` as the known state of the frontend that logged the event."""
+        """Merge `stamp` into the known state of the event's frontend, which a restart resets."""
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
             self._held.pop(node, None)
@@ -232,7 +232,7 @@ def range_box(
     nothing: str,
     is_over: bool,
 ) -> Box:
-    """Return a range's box with its segments in `shown`, or the text `nothing` if it has none."""
+    """Return a range's box: its segments in `shown`, dots for others, or `nothing` if none."""
     boxes: list[Box] = []
     ids = sorted(each for each in listed if each.range_id == range_id)
     for is_shown, some in groupby(ids, shown.__contains__):

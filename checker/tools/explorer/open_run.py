@@ -143,7 +143,7 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Take the steps with these ids from here; if they leave the run, replace its rest."""
+        """Take the steps with these ids from here; replace the later steps if they differ."""
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)

@@ -354,6 +354,7 @@ def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
 
 
 def _fencecore_view(listed: fencecore.Segments) -> View:
+    """Convert the segments of the `fencecore` model to a view that lists them."""
     segments = Map(
         (
             part.segment_of(seq),

@@ -113,7 +113,7 @@ def rule_set_name(repairs: Collection[str]) -> str:
 
 
 def repairs_in(rule: str) -> Collection[str]:
-    """Return the repairs that a name such as `repaired:A+B` selects; none for any other name."""
+    """Return the repairs that `repaired:A+B` names, all for `repaired`, none for other names."""
     kind, _, named = rule.partition(":")
     names = named.split("+") if named else list(REPAIRS)
     return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()

@@ -92,7 +92,7 @@ class FailureRecorder:
 def run_tests(
     items: Sequence[pytest.Item], limits: Sequence[float], failures: FailureRecorder
 ) -> Iterator[Catch]:
-    """Run each test within its CPU time in `limits`; yield failures until `PATIENCE` time out."""
+    """Run each test within its CPU limit, and yield failures; stop after `PATIENCE` timeouts."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None

@@ -83,7 +83,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """Choose `count` mutants (None: all) by a hash of seed and name, so edits barely change it."""
+    """Choose `count` mutants (None: all) by a hash of seed and name, which is stable over edits."""
     ranked = sorted(mutants, key=lambda mutant: _sample_rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))

@@ -80,6 +80,7 @@ class Journal:
 
 
 def _read_journal(path: Path) -> list[tuple[Kind, Any]]:
+    """Return a journal's entries, up to the first line that is damaged or cut off."""
     lines: list[tuple[Kind, Any]] = []
     for text in path.read_text("utf-8").splitlines(keepends=True):
         try:

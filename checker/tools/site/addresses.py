@@ -126,7 +126,7 @@ class Links:
         image.parent["classes"].append("picture")
 
     def _unlink(self, name: str, node: nodes.Element, target: str) -> None:
-        """Replace a link or picture with a missing file by its text; in a checkout, report it."""
+        """Replace a link or picture whose file is missing by its text; in a checkout, report it."""
         words = nodes.inline("", node.get("alt", ""), *node.children)
         if self.book.is_whole:
             where = self.book.pages[name].file or name

@@ -204,7 +204,7 @@ def scopes_page() -> nodes.section:
 
 
 def deviations_page() -> nodes.section:
-    """Return the page of the known differences between Malachi's broker and the specification."""
+    """Return the page of the known differences between Malachi's frontend and the specification."""
     labels = ("clause", "why", "call")
     intro = "Where a recorded run of Malachi's broker differs from the specification."
     parts = (

@@ -106,7 +106,7 @@ class Handlers:
             document.extend(self._sidebar(name))
 
     def add_scripts(self, app: Sphinx, name: str, *_: object) -> None:
-        """Load the ranking on the search page, after the scripts of Sphinx's search."""
+        """Show the progress; on the search page, load the ranking after Sphinx's scripts."""
         self.show(f"writing {name}")
         if name == "search":
             app.add_js_file("weights.js", loading_method="defer")

@@ -12,7 +12,7 @@ from pygments.util import ClassNotFound
 
 
 def source_page_name(file: str) -> str:
-    """Return the page name for a file or folder; a leading dot, which servers hide, is `dot-`."""
+    """Return a file's or folder's page name; a leading dot, which servers hide, becomes `dot-`."""
     return f"source/{file}".replace("/.", "/dot-")
 
 

@@ -445,7 +445,7 @@ def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
 
 
 def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
-    """Find a mutant for each clause that no defect and no listed mutant breaks yet.
+    """Rewrite `breaking.toml`, with a mutant for each wanted clause that nothing breaks yet.
 
     One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
     """

@@ -70,16 +70,16 @@ def read_entries() -> Mapping[str, Necessity]:
     assert len({each.law for each in found}) == len(found), "an invariant is listed once"
     listed = {each.law: each for each in found}
     seeded = {each.caught_by: each for each in reversed(tuple(FAULTS.values()))}
-    new = (law.name for law in invariants_to_list() if law.name in seeded.keys() - listed.keys())
+    new = (law.name for law in required_invariants() if law.name in seeded.keys() - listed.keys())
     return listed | {
         law: Necessity(law, seeded[law].name, seeded[law].scope, UNCOUNTED) for law in new
     }
 
 
-def invariants_to_list() -> tuple[KnownInvariant, ...]:
+def required_invariants() -> tuple[KnownInvariant, ...]:
     """Return the invariants that `necessity.toml` must list, in the order of their clauses.
 
-    These are all that some scope of the broker checks. Left out are the invariants of FenceCore,
+    Some scope of the protocol checks each of them. Left out are the invariants of FenceCore,
     which is a benchmark, those of the repairs, and those marked `@tempting`: plausible but false
     ones, which exist only to show a finding.
     """
@@ -93,7 +93,7 @@ def invariants_to_list() -> tuple[KnownInvariant, ...]:
 
 
 def is_broker_scope(scope: str) -> bool:
-    """Return whether a scope models the broker, and is not a FenceCore benchmark."""
+    """Return whether a scope models Malachi's protocol, and is not a FenceCore benchmark."""
     return not scope.startswith("fencecore")
 
 
@@ -112,7 +112,7 @@ def format_entries(found: Iterable[Necessity]) -> str:
 
 def entry_problems() -> Iterator[str]:
     """Yield each inconsistency in `necessity.toml` that can be found without a search."""
-    known = {each.name for each in invariants_to_list()}
+    known = {each.name for each in required_invariants()}
     for law in sorted(known - read_entries().keys()):
         yield f"{law} is not listed"
     for law in sorted(read_entries().keys() - known):
@@ -167,7 +167,7 @@ def check_entry(entry: Necessity) -> NecessityResult:
 
 
 def find_entry(fault: Defect, scope: str) -> Necessity | None:
-    """Search a scope with a defect; return an entry if exactly one invariant catches it.
+    """Return an entry if just one invariant catches a defect in a scope of up to `MOST_STATES`.
 
     Return None if no invariant catches the defect, or if several do.
     """
@@ -278,6 +278,7 @@ def negate_step_invariant(law: StepLaw) -> StepLaw:
     assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
 
     def holds(step: Step, before: Parts, after: Parts) -> bool:
+        """Return False if the original invariant applies to the step and holds; else True."""
         return not (speaks(step, before, after) and law.holds(step, before, after))
 
     return replace(law, holds=holds, together=None)

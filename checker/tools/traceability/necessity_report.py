@@ -17,7 +17,7 @@ from malachi_model.checker.tools.traceability import necessity
 from malachi_model.checker.tools.traceability.necessity import (
     PAGE,
     entry_problems,
-    invariants_to_list,
+    required_invariants,
 )
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
@@ -41,7 +41,7 @@ class Exempt:
 
 def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
     """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
-    listed = {law.name for law in invariants_to_list()}
+    listed = {law.name for law in required_invariants()}
     broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
     for name in sorted((searched_invariants().keys() | set(spec_invariant_names())) - listed):
         known = searched_invariants().get(name)
@@ -110,7 +110,7 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 
     The defects are those of `necessity.toml`. With no names, all invariants are checked.
     """
-    known, standing = {law.name: law for law in invariants_to_list()}, tuple(exemptions(names))
+    known, standing = {law.name: law for law in required_invariants()}, tuple(exemptions(names))
     refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
     chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
     listed = necessity.read_entries()
@@ -160,7 +160,7 @@ def rewrite_necessity() -> Exit:
         complain("interrupted: nothing is written")
         return Exit.UNFINISHED
     chosen = necessity.best_entries([each for (each,) in came.values() if each is not None])
-    listed = invariants_to_list()
+    listed = required_invariants()
     kept = [chosen.get(law.name) or necessity.read_entries().get(law.name) for law in listed]
     PAGE.write_text(necessity.format_entries([each for each in kept if each is not None]), "utf-8")
     missing = sum(each is None for each in kept)
@@ -169,7 +169,7 @@ def rewrite_necessity() -> Exit:
 
 
 def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
-    """Look for the only invariant that catches a defect; wrap the result, which may be None."""
+    """Return in a 1-tuple the entry for the only invariant that catches a defect, or None."""
     return (necessity.find_entry(*task),)
 
 
@@ -216,13 +216,14 @@ def report_negations(names: Sequence[str], form: str) -> Exit:
 
 
 def _search_negation(negated: necessity.NegatedInvariant) -> NegationResult:
+    """Search for a counterexample to a negated invariant; return its length and the state count."""
     report = negated.search()
     steps = None if report.trace is None else len(report.trace.moves)
     return NegationResult(negated.law, negated.scope.name, steps, report.states)
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:
-    """Raise CommandError for a name not in `known`; it points to `defects` with `option`."""
+    """Raise CommandError for a name not in `known`, with a hint to run `defects` with `option`."""
     for name in names:
         if name not in known:
             raise unknown_name("invariant", name, sorted(known), f"malachi-model defects {option}")

@@ -24,8 +24,8 @@ from malachi_model.checker.tools.traceability.necessity import (
     entry_problems,
     find_entry,
     format_entries,
-    invariants_to_list,
     read_entries,
+    required_invariants,
 )
 from malachi_model.checker.tools.traceability.necessity_report import (
     MEASURE,
@@ -82,7 +82,7 @@ def test_the_command_says_why_a_law_stands_apart(
 
 def test_the_page_is_as_it_is_written() -> None:
     in_order = [
-        listed(law.name) for law in invariants_to_list() if listed(law.name).states != UNCOUNTED
+        listed(law.name) for law in required_invariants() if listed(law.name).states != UNCOUNTED
     ]
 
     assert PAGE.read_text("utf-8") == format_entries(in_order)

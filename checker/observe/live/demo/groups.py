@@ -27,7 +27,7 @@ class Membership:
     """For each range, the member that holds it and the generation in which it was assigned."""
 
     def join(self, member: str, ranges: Sequence[int]) -> list[int]:
-        """Add a member or record its heartbeat, and return its ranges."""
+        """Add a member or record its heartbeat, rebalance the group, and return its ranges."""
         self.rebalance(ranges)
         if not self.heard:
             self.generation = (self.generation // EPOCH + 1) * EPOCH

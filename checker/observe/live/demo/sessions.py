@@ -160,7 +160,7 @@ class DemoSession:
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Repeat `look`, which gives (page, records), until records come; return the last page."""
+        """Repeat `look` until it gives records or the wait is over; return its last page."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
