@@ -6,7 +6,7 @@ from textwrap import dedent, fill
 
 from malachi_model.checker.model.findings.bugs import REPOSITORY, Bug, source_of
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.today import VERSION, Status, status_of
+from malachi_model.checker.model.findings.today import Status, status_of
 from malachi_model.checker.report import stories
 from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.explanations import explain_finding
@@ -16,6 +16,12 @@ from malachi_model.checker.report.hole_overview import NEW_COMMANDS, WIDTH, plan
 from malachi_model.checker.report.sequence_diagrams import legend_of
 
 ONE_NODE = "`f1` and `b1` are one node."
+MODEL_DIFFERS = (
+    "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams, and"
+    " read with `fetch_range` or a consume stream, not `read_consume`. Its recovery probes a"
+    " segment one tick after the refresh that shows it, and asks only the primary (`probe_ends/1`)."
+    " Only the primary's node asks followers, while it knows no horizon (`probe_horizons/2`)."
+)
 WHAT_RAN = {
     "run": "a copy of Malachi's `Broker` and `Metadata`, under imitated servers and stores",
     "read": "no Malachi code that is at fault; the model was compared with the source",
@@ -61,7 +67,7 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
     yield f"**{bug.seen_as}**"
     if bug.hole:
         yield f"{bug.hole.way} (A frontend is a node's `BrokerServer`, and its view is the cache.)"
-    yield f"What it takes in Malachi {VERSION}: {bug.needs}"
+    yield f"What it takes, at the commits linked below: {bug.needs}"
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
     yield "### Place"
@@ -86,14 +92,14 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
 
 
 def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield a bug's run as numbered steps and as a diagram, and the command that shows it."""
+    """Yield a bug's run as steps and as a diagram, how Malachi differs, and its command."""
     shown = _displayed_run(status, run)
     assert shown.scene is not None, "a displayed counterexample has a diagram"
     yield from ("### Interleaving", f"{ONE_NODE} {legend_of(shown.scene)}")
     steps = (stories.escape_cell(label) for label, _ in shown.steps)
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     yield f"The last step breaks a promise: {run.trace.law.sentence}"
-    yield _code_block(shown.diagram, "mermaid")
+    yield from (_code_block(shown.diagram, "mermaid"), MODEL_DIFFERS)
     yield "The model checker `malachi-model` searches this run again, and prints it:"
     yield _code_block(f"malachi-model findings {bug.name}", "sh")
 
@@ -109,7 +115,7 @@ def _evidence_items(bug: Bug) -> Iterator[str]:
 def _fix_options(bug: Bug) -> Iterator[str]:
     """Yield the ways to deal with a bug as lettered paragraphs, then the recommendation."""
     steps = [
-        f"{number}. `{step.name}`, in {' and '.join(f'`{it}`' for it in step.places)}."
+        f"{number}. `{step.name}`, in {', '.join(f'`{it}`' for it in step.places)}."
         f" {step.change} Cost: {step.cost}."
         for number, step in enumerate(planned_repairs(bug), 1)
     ]

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.findings.today import VERSION
 from malachi_model.checker.support.inputs import shipped_toml
 
 PARTS = shipped_toml("malachi_model.checker.model.findings", "checklist.toml")["part"]
@@ -15,7 +14,7 @@ def checklist() -> Iterator[str]:
         "The Broker is safe only if its callers keep these assumptions. Ask each question that your"
         " change touches; the safe answer is yes. `malachi-model assumptions A21` and"
         " `malachi-model findings F63` show the shortest run in which a no does harm."
-        f" **Not today** marks a known hole of Malachi {VERSION}."
+        " **Not today** marks a known hole of Malachi."
         " `malachi-model assumptions --checklist` prints this page."
     )
     for part in PARTS:

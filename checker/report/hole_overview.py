@@ -8,13 +8,14 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, Assump
 from malachi_model.checker.model.findings.bugs import BUGS, FIXED, HOLES, Bug, source_of
 from malachi_model.checker.model.findings.holes import ASSUMED, Hole
 from malachi_model.checker.model.findings.plan import AFTERWARDS, PLAN, PlannedRepair
-from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, VERSION, status_of
+from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, status_of
 
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 LEGEND = (
     "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
     " which also chose the order. modelled: in the model alone. None was seen on a running cluster."
+    " The files were read at commits of several versions; each place names its own."
 )
 SUBJECTS: Mapping[str, Bug | Hole] = {
     **BUGS,
@@ -38,7 +39,7 @@ def bug_count_sentence() -> str:
     holes = sum(each.hole is not None for each in BUGS.values())
     hiding = sum(each.hides for each in BUGS.values())
     return (
-        f"Malachi {VERSION} has {len(BUGS)} known bugs: {holes} holes of its protocol, and"
+        f"Malachi, as read, has {len(BUGS)} known bugs: {holes} holes of its protocol, and"
         f" {len(BUGS) - holes} in its code. {hiding} can lose or hide records."
     )
 
@@ -130,7 +131,7 @@ def all_descriptions() -> Iterator[str]:
     """Yield the full text on each bug, each other hole, and each finding that is no hole."""
     for bug in BUGS.values():
         yield from ("", *description_lines(bug))
-    yield from ("", f"These holes are fixed in Malachi {VERSION}, or have no caller there:")
+    yield from ("", "These holes are fixed in Malachi, or have no caller there:")
     for hole in (each for each in HOLES if each.name not in BUGS):
         yield from ("", *description_lines(hole))
     yield from ("", "These deviations of an older broker are fixed:")
@@ -145,7 +146,7 @@ def all_descriptions() -> Iterator[str]:
 def plan_lines() -> Iterator[str]:
     """Yield the plan of repairs, and then the fixes that need no repair of the protocol."""
     yield fill(
-        f"The repairs for Malachi {VERSION}, in the order in which to adopt them. Each needs only"
+        "The repairs for Malachi, in the order in which to adopt them. Each needs only"
         " earlier ones. They were checked on the model, and have never run in Malachi."
         f" {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
@@ -170,7 +171,7 @@ def facts_of_step(step: PlannedRepair) -> dict[str, str]:
         "Where": ", ".join(map(place_in_words, step.places)),
         "Change": step.change,
         "Cost": step.cost,
-        "Closes": ", ".join(step.closes) or f"nothing yet; it is needed for {', '.join(later)}",
+        "Closes": ", ".join(step.closes) or f"no bug in full; it is needed for {', '.join(later)}",
         "Turns green": (f"mix test {tests}" if tests else "no test")
         + (", once its switch in holes_helper.exs is on" if has_switch else ""),
     }

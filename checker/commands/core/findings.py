@@ -258,7 +258,7 @@ def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
         if status_of(hole).is_reachable and hole not in holes:
             say(f"{hole.name:<20}no test: {status_of(hole).in_words}")
     said = f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'hole')} to {folder}"
-    say(f"{said}; each fails on Malachi {VERSION} until its hole is closed")
+    say(f"{said}; each fails on Malachi as read, until its hole is closed")
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
     return Exit.OK
 

@@ -9,7 +9,7 @@ from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.holes import Hole
-from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
+from malachi_model.checker.model.findings.today import STATUSES, status_of
 
 Status = Literal["open", "closed", "not visible"]
 OUTSIDE: Mapping[str, str] = {
@@ -124,7 +124,7 @@ def hole_lines(found: ProbeResults) -> Iterator[str]:
     unreachable = next((each for each in HOLES if not status_of(each).is_reachable), None)
     for cause, each in zip(HOLES, every, strict=True):
         if cause is unreachable:
-            yield f"  the callers of Malachi {VERSION} do not reach these:"
+            yield "  the callers of Malachi do not reach these:"
         yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
 
 

@@ -26,14 +26,15 @@ class PlannedRepair:
 
 
 def _planned_repairs() -> Iterator[PlannedRepair]:
-    """Yield the steps of the plan, each with its cost from the table in `spec/repairs.md`."""
+    """Yield the steps of the plan, each with its own cost or else that of `spec/repairs.md`."""
     chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
     tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
     for number, (name, entry) in enumerate(LISTED["plan"].items(), 1):
         closes = [it.name for it in BUGS.values() if _is_last_of(name, it.repairs)]
         tests = [it.finding for it in tested if _is_last_of(name, it.repairs)]
-        yield PlannedRepair(number, name, cost=costs[name], closes=closes, tests=tests, **entry)
+        fields = {"cost": costs[name], **entry}
+        yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
 
 
 def _is_last_of(repair: str, repairs: Collection[str]) -> bool:

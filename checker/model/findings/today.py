@@ -63,8 +63,8 @@ class Status:
 
     @property
     def in_words(self) -> str:
-        """A sentence on whether the finding can happen, in which version, and the evidence."""
-        said = f"{self.verdict} in Malachi {VERSION} ({EVIDENCE[self.evidence]})"
+        """A sentence on whether the finding can happen in Malachi, with the evidence."""
+        said = f"{self.verdict} in Malachi ({EVIDENCE[self.evidence]})"
         return f"{said}: {self.note}" if self.note else said
 
 
@@ -76,6 +76,7 @@ def _parse_status(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status
 
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "today.toml")
 VERSION: str = _LISTED["version"]
+"""The newest version of Malachi at which a file was read; other files were read at older ones."""
 STATUSES: Mapping[str, Status] = {
     finding: _parse_status(cause, finding, _LISTED["findings"][finding])
     for cause in CAUSES

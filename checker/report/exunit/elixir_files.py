@@ -7,7 +7,7 @@ from textwrap import indent, wrap
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import Hole, repair_in_words
-from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status
+from malachi_model.checker.model.findings.today import STATUSES, Status
 from malachi_model.checker.report.exunit.elixir_steps import body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
 
@@ -45,7 +45,7 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
 def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
     module = hole.name.title().replace("-", "")
     origin = (
-        f"Written by `malachi-model findings --exunit`. Each test fails on Malachi {VERSION}, and"
+        "Written by `malachi-model findings --exunit`. Each test fails on Malachi as read, and"
         " passes once the hole is closed."
     )
     lines = [

@@ -14,7 +14,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.findings.today import STATUSES, VERSION
+from malachi_model.checker.model.findings.today import STATUSES
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.checklist import PARTS, checklist
@@ -143,7 +143,7 @@ def test_callers_that_mean_nothing_are_refused(name, capsys, golden):
 @pytest.mark.slow
 def test_a_named_finding_says_what_it_is_today(capsys, golden):
     assert run(["findings", "F62"]) == 0
-    golden("findings", capsys.readouterr().out, VERSION)
+    golden("findings", capsys.readouterr().out, "today:")
     assert run(["findings", "F62", "F72", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 

@@ -15,7 +15,7 @@ from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.findings.bugs import BUGS, FIXED, reachable_findings, source_of
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.findings.plan import PLAN, repairs_after
-from malachi_model.checker.model.findings.today import STATUSES, status_of
+from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
 from malachi_model.checker.report import expectations
 from malachi_model.checker.report.expectations import RecordResults
 from malachi_model.checker.report.hole_overview import table_lines
@@ -98,6 +98,14 @@ def test_a_hole_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
         assert [it for it in scopes if shortest_run(f"{it},repairs={repairs}")] == []
 
 
+@pytest.mark.slow
+def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
+    (scope,) = scripts_of(BUGS["low-horizon"])
+
+    assert not shortest_run(f"{scope},repairs=read-horizon")
+    assert "refuses reads" in PLAN["read-horizon"].cost
+
+
 def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
     assert run(["findings", "--plan"]) == 0
 
@@ -146,6 +154,9 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
 
     assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
     assert ("```mermaid" in report) == bool(bug.hole)
+    assert ("a run of the model, not a trace of Malachi" in report) == bool(bug.hole)
+    assert ("machine version" in report) >= ("`fetch-topic`, in" in report)
+    assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
     assert [run(shlex.split(each)) for each in commands] == ([0, 0] if bug.hole else [])
     shown = capsys.readouterr().out
