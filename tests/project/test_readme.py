@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sysconfig
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -11,9 +12,8 @@ import pytest
 from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.findings.bugs import HOLES
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.today import VERSION, status_of
 from malachi_model.checker.model.scopes import counts
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -40,12 +40,16 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
 
 
-def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
-    real = [each for each in HOLES if status_of(each).is_in_code]
+def test_the_readme_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
+    evidence = Counter(each.evidence for each in BUGS.values())
 
+    assert f"We ran {evidence['run']} of the {len(BUGS)} on" in README
+    assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in README
     assert f"has {len(HOLES)} holes" in README
-    assert f"(version {VERSION}) has {len(real)} of these holes" in README
-    assert f"reproduced {sum(status_of(it).evidence == 'run' for it in real)} of the" in README
+    assert (
+        f"Malachi can reach {sum(each.hole is not None for each in BUGS.values())} of them"
+        in README
+    )
     assert f"[{len(REPAIRS)} repairs]" in README
 
 
@@ -53,10 +57,9 @@ def test_the_readme_counts_the_holes_that_lose_records() -> None:
     recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
     breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
     breaches |= {(each.law, each.name) for each in FINDINGS}
-    losing = {each.name for each in holes_causing({it for it in breaches if it[0] in LOSSES})}
-    real = [each for each in HOLES if each.name in losing and status_of(each).is_in_code]
+    losing = holes_causing({it for it in breaches if it[0] in LOSSES})
 
-    assert re.findall(r"(\d+) lose or hide", README) == [str(len(losing)), str(len(real))]
+    assert f"{len(losing)} of them lost acknowledged records" in README
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])
