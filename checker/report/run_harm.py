@@ -39,7 +39,7 @@ def describe_answer(it: answers.Answer) -> str:  # noqa: C901, PLR0911 - a case 
         case answers.Response(error):
             return f"a request fails with {error}" if error else "a wrong request is confirmed"
         case answers.Holding(copies, replicas):
-            return f"an acknowledged record is on {copies} of {counted(replicas, 'replica')}"
+            return f"an acknowledged record is on {copies} of {counted(replicas, 'listed replica')}"
         case answers.Receipt(reported, stored):
             return f"a producer is told {_places(reported)} for records at {_places(stored)}"
         case answers.Lookup(answer, allowed):
@@ -59,6 +59,7 @@ def describe_answer(it: answers.Answer) -> str:  # noqa: C901, PLR0911 - a case 
             return "a segment that is neither due nor failing is closed to producers"
         case answers.Retry():
             return "a batch goes back to the sealed segment that has just refused one"
+    return f"a client gets {it}"  # the answer of a new promise
 
 
 def _describe_reading(it: answers.Consumed) -> str:
@@ -67,6 +68,7 @@ def _describe_reading(it: answers.Consumed) -> str:
     for stream in it.streams:
         got = " ".join(each.value.decode(errors="replace") for each in stream.records)
         skips = f" with {counted(len(stream.skips), 'skip')}" if stream.skips else ""
+        skips += ", some twice," * (len({*stream.records}) < len(stream.records))
         source = range_name(stream.range_id)
         parts.append(f"gets {got or 'nothing'}{skips} from {source} and {ENDINGS[stream.ended]}")
     delivered = {record.value for each in it.streams for record in each.records}
