@@ -148,7 +148,7 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
 def _retention_queries(now: Situation) -> Lines:
     """Yield the lines that try limits just around the final sizes of the two largest ranges.
 
-    They remove nothing, and show a size that is listed or added up wrongly.
+    A limit by age follows. They remove nothing, and show a wrong size or date of a segment.
     """
     totals = Counter({each: len(now.setup.frontends) for each, _ in now.active})  # of the audit
     for each, one in (*now.sealed, *now.heads):
@@ -158,6 +158,7 @@ def _retention_queries(now: Situation) -> Lines:
     limits = {total + more for total in sorted(totals.values())[-2:] for more in (0, 1)}
     first = now.setup.frontends[0]
     yield from (f"{first} finds what is more than {each} records" for each in sorted(limits))
+    yield f"{first} finds what is older than {now.setup.window}"
 
 
 def _key_in(now: Situation, block: Range) -> str:

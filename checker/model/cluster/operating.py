@@ -295,7 +295,7 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 def _migration_lines(now: Situation) -> Lines:
     """Yield the script lines that move a topic to a new vnode; none once a vnode was split."""
     if len(now.setup.ring) == len(now.control.ring) > 1 - now.is_wide:
-        for topic in now.topics:
+        for topic in now.either(now.topics, sorted({TOPIC, *now.topics})):  # even if it is deleted
             stages = ["does not move" if topic in now.listed.migrating else "begins to move"]
             for stage in ("moves", *now.either((), stages)):
                 yield f"{topic} {stage} to a new vnode"
