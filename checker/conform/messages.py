@@ -291,9 +291,9 @@ def is_fetch(message: Message) -> bool:
 
 
 def answer_fetch(message: Message, world: Backend, *, is_logged: bool) -> Message:
-    """Answer an adapter's `fetch` request with the control plane's current view.
+    """Answer an adapter's `fetch` request with the control plane's view.
 
-    The answer is None in the mode `memory`, which has no shared log.
+    With `is_logged` it is sent as the commands that build it. In the mode `memory` it is null.
     """
     listed = world.as_log if is_logged else world.authority
     return answer_message(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))

@@ -395,8 +395,8 @@ def proof_settings(segments: int) -> World:
 def model_for(rules: Rules, segments: int) -> Model:
     """Return the model whose steps are proved, built from the given rules.
 
-    Its frontends keep no journal of the commands that they send. `obligations.CUT` gives the
-    reason.
+    Its frontends keep no journal (see `obligations.CUT`), so the invariant on what the journal
+    takes is left out: it would hold vacuously.
     """
     model = build_model("prove", proof_settings(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__

@@ -453,7 +453,7 @@ def with_at_least(entries: Message, key: Any, floor: int) -> Message:  # noqa: A
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
-    """Return the frontend with `head` as a range's head, and its next sequence number above it."""
+    """Return the frontend with a range's new head, and a next sequence number past that head."""
     sequences = with_at_least(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 

@@ -355,7 +355,7 @@ class Segments:
         self.decide_claims()
 
     def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
-        """Return the events in which a store gave the answer that another node has reported."""
+        """Return the store events that support a reported answer, or the report if none is known."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]

@@ -52,7 +52,7 @@ hints_of = lru_cache(get_type_hints)
 
 
 def decode_as(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
-    """Decode a JSON value as a value of the type `kind`. Raises ValueError."""
+    """Rebuild an `Excerpt` or its part from JSON. Raises ValueError for a bad type or style."""
     if type(term) is kind:
         return term
     if type(term) is list is get_origin(kind):
