@@ -1,15 +1,21 @@
 """How far the proof of durability can be trusted, and what it costs.
 
-    python -m bench.durability [defects] [repairs] [replicas] [reached] [cvc5]
+    python -m bench.durability [defects] [blind] [repairs] [replicas] [reached] [cvc5]
 
 Each part prints its figures. The exit code is 1 if one of them is not as expected.
 """
 
 import sys
+import tomllib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from inspect import isfunction
+from pathlib import Path
 from typing import Any
 
+from bench.blind_defects import text_with
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
@@ -29,9 +35,9 @@ SCOPES = (
 """The open searches with several replicas."""
 
 
-def verdict_of(step: str, rules: Rules, replicas: int = 3) -> str:
-    """Return `proved`, `refuted` or `unknown`, with one listed segment in the range."""
-    result: Any = prove_step(step, rules, 1, 3_600, replicas=replicas, stops_at_first=True)
+def verdict_of(step: str, rules: Rules, replicas: int = 3, segments: int = 1) -> str:
+    """Return `proved`, `refuted` or `unknown`."""
+    result: Any = prove_step(step, rules, segments, 3_600, replicas=replicas, stops_at_first=True)
     if any(law["refuted"] for law in result["laws"]):
         return "refuted"
     return "proved" if result["unknown"] is None else "unknown"
@@ -54,6 +60,37 @@ def defects() -> bool:
         print(f"{defect['function']}: {verdict}", flush=True)
     print(dict(found))
     return found.keys() <= {"refuted", "harmless"}
+
+
+@contextmanager
+def with_edit(defect: dict[str, str]) -> Iterator[None]:
+    """Within the block, let the functions of a defect's module have their edited code."""
+    module = vars(import_module(f"malachi_model.{defect['file'][:-3].replace('/', '.')}"))
+    edited = dict(module)
+    exec(text_with(defect, Path(__file__).parents[1]), edited)  # noqa: S102 - the reference's source
+    codes = {name: each.__code__ for name, each in module.items() if isfunction(each)}
+    for name in codes:
+        module[name].__code__ = edited[name].__code__
+    try:
+        yield
+    finally:
+        for name, code in codes.items():
+            module[name].__code__ = code
+
+
+def blind() -> bool:
+    """Make each edit of `durability_defects.toml`, and prove steps until one is refuted."""
+    listed = Path(__file__).with_name("durability_defects.toml").read_text("utf-8")
+    rules, found = rules_with(REPAIRS), list[bool]()
+    for defect in tomllib.loads(listed)["defect"]:
+        tries = [(defect["step"], 1), (defect["step"], 3), *((each, 3) for each in STEPS)]
+        with with_edit(defect):
+            refuted = (it for it, n in tries if verdict_of(it, rules, segments=n) == "refuted")
+            step = next(refuted, None)
+        found.append(step is not None)
+        print(f"{defect['name']:<40} {step or 'NOT REFUTED'}", flush=True)
+    print(f"{sum(found)} of {len(found)} refuted")
+    return all(found)
 
 
 def repairs() -> bool:
@@ -106,7 +143,7 @@ def cvc5() -> bool:
 
 
 PARTS: dict[str, Callable[[], bool]] = {
-    each.__name__: each for each in (defects, repairs, replicas, reached, cvc5)
+    each.__name__: each for each in (defects, blind, repairs, replicas, reached, cvc5)
 }
 
 if __name__ == "__main__":

@@ -10,10 +10,16 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import lru_cache
+from inspect import currentframe
+from itertools import islice
 from math import gcd
+from traceback import walk_stack
 from typing import Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
 from malachi_model.checker.support.formulas import Formula
+
+_CACHE_IGNORES = ("currentframe", "walk_stack")  # they tell which module formats a number
+_CALLERS = ("malachi_model.reference.", "malachi_model.checker.")
 
 Parts = tuple[tuple[str, int], ...]
 """The terms of a linear sum, as pairs of an unknown's name and its coefficient.
@@ -115,10 +121,21 @@ class Number:
         self.rest = rest
 
     def __repr__(self) -> str:
+        return self._as_text("")
+
+    def __format__(self, spec: str) -> str:
+        return self._as_text(spec)
+
+    def _as_text(self, spec: str) -> str:
+        """Return the sum as text. But the reference gets the digits, if the decider has samples."""
+        if _samples() and _is_asked_by_the_reference():
+            return format(self._sampled_value("its digits"), spec)
         return _format_sum(self.parts, self.rest)
 
-    def __format__(self, _spec: str) -> str:
-        return _format_sum(self.parts, self.rest)
+    def _sampled_value(self, what: str) -> int:
+        """Return the sample that the number equals on this path; raise NotSymbolicError if none."""
+        found = next((each for each in _samples() if self == each), None)
+        return self._raise_not_symbolic(what) if found is None else found
 
     def __add__(self, other: object) -> int:
         return _add(self, other, 1) if is_integer(other) else NotImplemented
@@ -186,10 +203,10 @@ class Number:
     def __hash__(self) -> int:
         if DECIDERS and type(DECIDERS[-1]) is SyntacticEquality:
             return hash((self.parts, self.rest))
-        return self._raise_not_symbolic("its hash")
+        return hash(self._sampled_value("its hash"))
 
     def __index__(self) -> int:
-        return self._raise_not_symbolic("its value, to index, slice or count with it")
+        return self._sampled_value("its value, to index, slice or count with it")
 
     def __int__(self) -> int:
         return self._raise_not_symbolic("its value, as an int")
@@ -205,15 +222,22 @@ class Number:
         bit = next((1 << place for place in range(64) if other == 1 << place), None)
         if bit is None:
             return self._refuse_bitwise(other)
-        return self - bit if self - self // (2 * bit) * (2 * bit) >= bit else self + bit
+        return self - bit if self % (2 * bit) >= bit else self + bit
 
-    __and__ = __rand__ = __or__ = __ror__ = __rxor__ = _refuse_bitwise
+    def __and__(self, mask: object) -> int:
+        is_low_bits = type(mask) is int and mask >= 0 and not mask & (mask + 1)
+        return self % (cast("int", mask) + 1) if is_low_bits else self._refuse_bitwise(mask)
+
+    __rand__ = __or__ = __ror__ = __rxor__ = _refuse_bitwise
     __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bitwise
 
     def _refuse_nonlinear(self, other: object) -> int:
         return self._raise_not_symbolic(f"how it divides, beside {other}")
 
-    __mod__ = __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_nonlinear
+    def __mod__(self, other: object) -> int:
+        return self - self // other * cast("int", other)
+
+    __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_nonlinear
     __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_nonlinear
 
     def _raise_not_symbolic(self, what: str) -> NoReturn:
@@ -280,6 +304,18 @@ def _compare_with_zero(number: int, kind: Kind) -> bool:
     if atom.holds:
         return _active_decider().decide(atom)
     return not _active_decider().decide(atom.negated)
+
+
+def _is_asked_by_the_reference() -> bool:
+    """Return whether the reference, and not the checker, has asked `Number` for its text."""
+    frames = islice(walk_stack(currentframe()), 3, None)  # above `__repr__` or `__format__`
+    modules = (each.f_globals.get("__name__", "") for each, _ in frames)
+    return next((it for it in modules if it.startswith(_CALLERS)), "").startswith(_CALLERS[0])
+
+
+def _samples() -> tuple[int, ...]:
+    """Return the values to try where code needs a number's own. They can refute, but not prove."""
+    return getattr(DECIDERS[-1], "samples", ()) if DECIDERS else ()
 
 
 def _active_decider() -> Decider:

@@ -180,8 +180,10 @@ class _PathSoFar:
 class Explorer(Draw):
     """Explores all paths of a function, supplying its values and deciding its comparisons."""
 
-    def __init__(self, solver: Solver | None = None) -> None:
+    def __init__(self, solver: Solver | None = None, samples: tuple[int, ...] = ()) -> None:
         super().__init__()
+        self.samples = samples
+        """The values that are tried, before giving up, where code needs an unknown's value."""
         self.solver = Solver() if solver is None else solver
         self.witness: Values = {}
         self._base = KnownBounds()

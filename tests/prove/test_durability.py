@@ -145,11 +145,50 @@ def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, st
             "each not in metadata.segments or",
             "each not in sorted(metadata.segments)[-3:] or",
         ),
+        (
+            "commands land on a long listing",
+            1,
+            "controlplane.split_range",
+            "parent_id)\n    return",
+            "parent_id)[-99:]\n    return",
+        ),
+        (
+            "removals are chosen from a long listing",
+            1,
+            "repairs.orphans",
+            "each not in metadata.segments or",
+            "each not in [*metadata.segments][:999] or",
+        ),
+        (
+            "a frontend has many ranges",
+            1,
+            "repairs.heal_to_the_listed_replicas",
+            "after.heads.items():",
+            "sorted(after.heads.items())[:99]:",
+        ),
+        ("many replicas are counted", 1, "store.is_quorum", "return ", "return holders > 8 or "),
     ],
 )
-def test_a_defect_that_needs_several_segments_is_refuted(step, segments, function, old, new):
+def test_a_defect_that_needs_a_long_listing_is_refuted(step, segments, function, old, new):
     with seeded({"function": function, "old": old, "new": new}):
         assert refuted_in(step, segments=segments)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("end", "verdict"),
+    [
+        ("copy.latch.end % 2**40 + copy.latch.end // 2**40 * 2**40", "proved"),
+        ("max(copy.latch.end, copy.latch.end & 0xFF)", "refuted"),
+        ("copy.latch.end + (str(copy.latch.end) == '1000')", "refuted"),
+        ("copy.latch.end + (f'{copy.latch.end}' == '1234')", "unknown"),
+    ],
+)
+def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
+    with seeded({"function": "repairs.confirmed_end", "old": "copy.latch.end", "new": end}):
+        (law,) = prove_step("a replica tells its end", REPAIRED, 1)["laws"]
+
+    assert law["verdict"] == verdict
 
 
 @pytest.mark.slow

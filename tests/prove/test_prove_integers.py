@@ -186,7 +186,7 @@ def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good(golden) -
         ("float", float),
         ("bits", lambda number: number ^ 3),
         ("bits", lambda number: 1 << number),
-        ("divides", lambda number: number % 2),
+        ("divides", lambda number: 2 % number),
         ("product", lambda number: number * number),
         ("positive constant", lambda number: number // 0),
     ],

@@ -34,7 +34,7 @@ ASSUMPTIONS = (
     "a frontend treats its ranges, the commands of its journal and the records of a page alike",
 )
 LEFT_OUT: Mapping[str, str] = {
-    "longer listings": "the reference runs on a few neighbouring segments and ranges",
+    "longer listings": "the proof runs the reference on a few segments, and once on 3,000",
     "cursors and skips": "the theorem does not say that a consumer gets every record",
     "deleting and sealing topics, and moving them between vnodes": "one topic on one vnode",
 }

@@ -228,7 +228,7 @@ def _listing_in(before: Metadata, after: Metadata, topic: TopicName) -> Listing:
     """Return a topic's abstract log `before` a command. It has each range that `after` names."""
 
     def of_topic(ids: Iterable[RangeId]) -> list[RangeId]:
-        return [each for each in ids if each.topic == topic]
+        return [each for each in dict.fromkeys(ids) if each.topic == topic]
 
     def for_all_entries(holds: Callable[[Entry], Formula]) -> Formula:
         ids = (each for each in before.segments if each.range_id.topic == topic)

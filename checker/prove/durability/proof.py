@@ -3,7 +3,7 @@
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
@@ -22,6 +22,7 @@ from malachi_model.checker.prove.durability import (
     frontend_steps,
     invariant,
     lemma,
+    long_listings,
     reading_steps,
     upper_layer,
 )
@@ -40,7 +41,7 @@ from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited
-from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.replies import CommandReply, InvalidArgument
 
 _CACHE_IGNORES = ("_noting", "time")  # they measure, and decide nothing
 
@@ -51,11 +52,14 @@ STEPS: Mapping[str, Step] = {
     **cluster_steps.STEPS,
     **coordinator_steps.STEPS,
     **upper_layer.STEPS,
+    **long_listings.STEPS,
 }
 PARTS = (*upper_layer.PARTS, *invariant.PARTS)
 """All conditions of both layers."""
 Plain = dict[str, object]
 REPLICAS = 3
+SAMPLES = tuple(10**digits - less for digits in (0, 1, 2, 3, 6) for less in (1, 0))
+"""The values that are tried where the reference needs a number's digits or its hash."""
 
 
 def command_at_any_time(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -106,6 +110,8 @@ class _StepResults:
     paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
     """For each condition of the invariant, on how many execution paths it was checked."""
     refuted: dict[Part, Plain] = field(default_factory=dict)
+    unknown: str | None = None
+    """Why some path could not be followed. The others may still refute the step."""
     is_taken: bool = False
     """Whether the step is enabled in some state that satisfies the invariant."""
 
@@ -114,8 +120,8 @@ class _StepResults:
         scene, error = path.outcome
         facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
-            if self.judge.counterexample(facts, [False]):
-                raise UndecidedError(f"the reference cannot run on unknown values: {error}")
+            if self.unknown is None and self.judge.counterexample(facts, [False]):
+                self.unknown = f"the reference cannot run on unknown values: {error}"
             return
         if error is not None:
             scene.require(False)
@@ -177,6 +183,8 @@ def _stubs_for(step: str) -> dict[str, object]:
     """Return the stubs that stand for functions of the reference in a step."""
     if step == coordinator_steps.DECIDED:
         return lemma.candidate_stubs()
+    if step in reading_steps.STEPS:  # its message has the digits of the budget
+        return {"reading._too_few": lambda _: InvalidArgument("max_records", "is too low")}
     return (
         lemma.helper_stubs() if step in frontend_steps.STEPS.keys() - {frontend_steps.LEMMA} else {}
     )
@@ -193,7 +201,8 @@ def prove_step(
     stops_at_first: bool = False,
 ) -> Plain:
     """Prove one step of the durability proof, and return the result as a dict for JSON."""
-    explorer, judged = Explorer(Solver(timeout, hear)), _StepResults(ClaimSolver(timeout, hear))
+    explorer = Explorer(Solver(timeout, hear), SAMPLES)
+    judged = _StepResults(ClaimSolver(timeout, hear))
     started, judging, count = time.process_time(), 0.0, 0
     shapes, ran, unknown = set(), set[str](), None
 
@@ -203,7 +212,7 @@ def prove_step(
     with (
         _noting(ran),
         symbolic_lengths(),
-        symbolic_ids(),
+        nullcontext() if name in long_listings.STEPS else symbolic_ids(),
         symbolic_records(),
         lemma.stubbed(_stubs_for(name)),
         closing(explorer.paths(run)) as paths,
@@ -219,6 +228,7 @@ def prove_step(
                     break
         except UndecidedError as error:
             unknown = str(error)
+    unknown = judged.unknown or unknown
     if unknown is None and not judged.is_taken:
         unknown = "no state takes this step, so nothing is proved of it"
     seconds = time.process_time() - started

@@ -21,6 +21,10 @@ from malachi_model.spec.vocabulary import Broker, Count, Offset, RangeId, Record
 _CACHE_IGNORES = ("id", "vars")  # they tell listings apart, and reach modules
 
 
+MOST_GROUPS = 5
+"""Into how many groups a loop may split consecutive records."""
+
+
 class AnyBroker:
     """A broker identified by an unknown integer. Brokers created together are known to differ."""
 
@@ -154,6 +158,16 @@ class _Consecutive:
     def __sub__(self, less: int) -> "_Consecutive":
         return self + -less
 
+    def __mod__(self, divisor: int) -> "_Consecutive":
+        rest = _Consecutive(self.run, self.first % divisor, self.loop)
+        rest.__lt__(divisor)  # which shortens the group to where the remainders begin again
+        return rest
+
+    def __and__(self, mask: int) -> "_Consecutive":
+        if mask & (mask + 1):
+            raise NotSymbolicError("offsets are masked by something other than their low bits")
+        return self % (mask + 1)
+
     def __lt__(self, bound: int) -> bool:
         if self.first >= bound:
             return False
@@ -204,8 +218,10 @@ class RunList(SymbolicLength):
         """Yield each group of consecutive records with its indexes, as `enumerate` would."""
         loop: list[RecordRun] = []
         for run in self.runs:
-            done = 0
+            done, groups = 0, 0
             while done < run.count:
+                if (groups := groups + 1) > MOST_GROUPS:
+                    raise NotSymbolicError("a loop tells too many groups of records apart")
                 loop[:] = [piece := _slice_run(run, done, run.count)]
                 if piece.offset is not None:
                     object.__setattr__(piece, "offset", _Consecutive(piece, piece.offset, loop))
