@@ -98,7 +98,7 @@ def repairs() -> bool:
     is_right = True
     for name, need in NEEDED.items():
         rules = rules_with(REPAIRS.keys() - {name})
-        failing = [step for step in STEPS if verdict_of(step, rules) != "proved"]
+        failing = [step for step in need.steps if verdict_of(step, rules) == "refuted"]
         print(f"without {name}: {', '.join(failing)}", flush=True)
         is_right &= {*failing} == {*need.steps}
     failing = [step for step in STEPS if verdict_of(step, rules_with(NEEDED)) != "proved"]

@@ -8,6 +8,7 @@ from collections import Counter, deque
 from dataclasses import replace
 from functools import cache
 
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.scopes.naming import rules_of, settings_named
@@ -26,7 +27,9 @@ NEVER = Lifetime(False, 0, (1, 2, 3), False, 0, 0, 0, False, False, False, (1, 2
 
 
 def is_in_scope(task):
-    """Whether the proof has an act: it assumes that no operator moves a replica by hand."""
+    """Whether the proof has an act: none that moves a replica by hand or changes a topic."""
+    if task.name in ACTS and ACTS[task.name].kind == "topic":
+        return False
     return task.name not in {"move_segment", "hear_of_brokers"}
 
 
