@@ -18,8 +18,9 @@ from malachi_model.checker.report.sequence_diagrams import legend_of
 ONE_NODE = "`f1` and `b1` are one node."
 MODEL_DIFFERS = (
     "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams, and"
-    " read with `fetch_range` or a consume stream, not `read_consume`. Its recovery probes a"
-    " segment one tick after the refresh that shows it, and asks only the primary (`probe_ends/1`)."
+    " read with `fetch_range` or a consume stream, not `read_consume`, which ignores the horizon."
+    " Its recovery probes a segment one tick after the refresh that shows it, or at once after a"
+    " restart, and asks only the primary (`probe_ends/1`)."
     " Only the primary's node asks followers, while it knows no horizon (`probe_horizons/2`)."
 )
 WHAT_RAN = {

@@ -154,7 +154,7 @@ def plan_lines() -> Iterator[str]:
     for step in PLAN.values():
         yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
         yield from fact_lines(facts_of_step(step))
-    yield from ("", "These fixes need nothing else, and can come at any time:")
+    yield from ("", "These fixes need nothing else, and can come first:")
     for bug in (each for each in BUGS.values() if each.fix):
         places = ", ".join(map(place_in_words, bug.places))
         facts = {"Where": places, "Change": bug.fix, "Turns green": ", ".join(bug.scenarios)}

@@ -355,7 +355,7 @@ class Segments:
         self.decide_claims()
 
     def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
-        """Return the store events that support a reported answer, or the report if none is known."""
+        """Return the store events that support a reported answer, or else the report itself."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
