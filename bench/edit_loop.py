@@ -1,10 +1,11 @@
 """How soon does `check -x` show the counterexample of a wrong edit, and does it name the edit?
 
-    python -m bench.edit_loop RELEASE [--every N] [NAME...]
+    python -m bench.edit_loop RELEASE [NAME...]
 
 T is the CPU time of a cold `check` in the checkout RELEASE. A cold and an unchanged `check` of this
 checkout come next, and fill its cache. Then each blind and each seeded defect is made as an edit of
 the source, and `check -x` gets a third of T. Times are CPU seconds, with wall seconds beside them.
+The order is shuffled, so that the totals after a Ctrl-C are those of a fair sample.
 
 A seeded defect wraps a function. Its edit makes that function call the defect, and moves the
 correct body to a new one. That outdates the whole cache, which an edit of one line seldom does.
@@ -21,6 +22,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from random import Random
 from statistics import median
 from tempfile import TemporaryDirectory, TemporaryFile
 from types import FunctionType
@@ -198,19 +200,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("release", type=Path)
     parser.add_argument("names", nargs="*", metavar="NAME")
-    parser.add_argument("--every", type=int, default=1, metavar="N", help="try every Nth defect")
     given = parser.parse_args()
     with TemporaryDirectory() as folder:
         whole = cold_and_unchanged("release", Checkout(Path(folder) / "old", given.release))
         copy = Checkout(Path(folder) / "new")
         commit_all(copy.root)
         cold_and_unchanged("this checkout", copy)
-        seeded = [seeded_edit(each, copy.root) for each in DEFECTS]
-        found: dict[str, list[Outcome]] = {}
-        for kind, edits in (("blind", [*blind_edits(copy.root)]), ("seeded", seeded)):
-            chosen = [each for each in edits if each.name in given.names or not given.names]
-            for edit in chosen[:: given.every]:
-                found.setdefault(kind, []).append(it := try_edit(copy, edit, whole / 3))
+        edits = [("blind", each) for each in blind_edits(copy.root)]
+        edits += [("seeded", seeded_edit(each, copy.root)) for each in DEFECTS]
+        Random(0).shuffle(edits)  # noqa: S311 - an order, and no secret
+        found: dict[str, list[Outcome]] = {"blind": [], "seeded": []}
+        with suppress(KeyboardInterrupt):
+            for kind, edit in (it for it in edits if it[1].name in given.names or not given.names):
+                found[kind].append(it := try_edit(copy, edit, whole / 3))
                 notes = " not named" * (not it.is_named) + " not marked" * (not it.is_marked)
                 times = f"{it.cpu_seconds:5.1f} CPU s {it.seconds:5.1f} s"
                 print(f"{edit.name:<40} {times}  {it.scope or 'NONE'}{notes}", flush=True)
