@@ -98,7 +98,8 @@ def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]
 def _evaluate(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
     """Run a definition with the globals of a module, and return the names that it binds."""
     bound: dict[str, Any] = {}
-    exec(compile(ast.Module([node], []), module.__name__, "exec"), vars(module), bound)  # noqa: S102 - the project's own code
+    code = compile(ast.fix_missing_locations(ast.Module([node], [])), module.__name__, "exec")
+    exec(code, vars(module), bound)  # noqa: S102 - the project's own code
     return bound
 
 

@@ -259,6 +259,23 @@ def test_the_old_code_runs_though_the_edit_has_removed_a_function_that_it_calls(
     assert re.search(r"(?m)^    \^ .* record_seal", said)
 
 
+def test_every_function_of_the_reference_can_run_its_committed_code(copy):
+    program = """
+from checker.support.edits import INSTALLED, committed_functions, edits_between
+from checker.model.scopes.scopes import scope_named
+from checker.search.explore import search
+paths = {f"reference/{each.name}": each for each in INSTALLED.glob("reference/*.py")}
+edits = [it for name, each in paths.items() for it in edits_between(name, "", each.read_text())]
+with committed_functions(edits) as names:
+    print(len(names) > 200, search(scope_named("client-roll").build()).verdict)
+"""
+    every = os.environ | copy.variables
+
+    said = subprocess.check_output([sys.executable, "-c", program], env=every, text=True)
+
+    assert said == "True holds\n"
+
+
 def test_scopes_that_ran_an_edited_function_go_first_when_all_verdicts_are_outdated(copy):
     program = """
 from checker.commands.core.check_run import job_of, scopes_named
