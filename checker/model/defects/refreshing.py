@@ -120,7 +120,8 @@ def unread_positions_dropped(
     original: Moving, front: Frontend, view: View, unread: Iterable[VnodeId] = ()
 ) -> Frontend:
     """[RFR-2] A refresh loses the committed positions of a vnode that did not answer."""
-    bare = {vnode: replace(front.view.vnodes[vnode], committed=Map()) for vnode in unread}
+    known = front.view.vnodes
+    bare = {vnode: replace(known[vnode], committed=Map()) for vnode in unread if vnode in known}
     held = replace(front.view, vnodes=front.view.vnodes.update(bare))
     return original(replace(front, view=held), view, unread)
 
