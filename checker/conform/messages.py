@@ -10,6 +10,7 @@ from malachi_model.checker.conform.reported_state import state as state_codec
 from malachi_model.checker.model.calls import wire_codecs
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import EFFECTS, Backend, Effect
+from malachi_model.checker.model.calls.json_schemas import Schema, any_of, array, record, ref
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.terms import (
@@ -21,7 +22,7 @@ from malachi_model.checker.model.calls.terms import (
     text,
     wrong_value,
 )
-from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, boolean
+from malachi_model.checker.model.calls.wire_codecs import Codec, boolean
 from malachi_model.checker.model.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.reference.frontend import Frontend
 
@@ -187,7 +188,7 @@ def string_set_codec(codec: Codec[str]) -> Codec[Any]:
         """Decode a list of strings as a set."""
         return frozenset(codec.decode(each, path) for each in items(term, path))
 
-    return Codec(list, decode, {"type": "array", "items": codec.schema})
+    return Codec(list, decode, array(codec.schema))
 
 
 def _check_version(term: Term, path: str) -> Term:
@@ -306,7 +307,7 @@ def protocol_schema() -> Schema:
     for name, operation in OPERATIONS.items():
         calls[f"Arguments.{name}"] = operation.schema
         calls[f"Reply.{name}"] = operation.reply.used()
-    one_of = [schema_reference(f"Message.{name}") for name in messages]
+    one_of = [ref(f"Message.{name}") for name in messages]
     defined = {**BOOK, **calls, **{f"Message.{name}": schema for name, schema in messages.items()}}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
@@ -321,18 +322,7 @@ def message_schema(
     kind: str, optional: Mapping[str, Schema] | None = None, /, **held: Schema
 ) -> Schema:
     """Return the JSON Schema of the message type `kind`; `held` gives its required fields."""
-    return {
-        "type": "object",
-        "properties": {"type": {"const": kind}, **held, **(optional or {})},
-        "required": ["type", *held],
-        "additionalProperties": False,
-    }
-
-
-def schema_reference(*names: str) -> Schema:
-    """Return a schema that refers to a named definition, or to any of several."""
-    found = [{"$ref": f"#/$defs/{name}"} for name in names]
-    return found[0] if len(found) == 1 else {"anyOf": found}
+    return record({"type": {"const": kind}, **held}, **(optional or {}))
 
 
 def harness_schemas() -> dict[str, Schema]:
@@ -341,32 +331,28 @@ def harness_schemas() -> dict[str, Schema]:
     limits = dict.fromkeys(TOLD, number)
     said = {"type": "object", "properties": limits, "required": list(limits)}
     to_broker = {"id": number, "broker": name}
-    options = schema_reference("Options")
-    state = {"options": options, "state": schema_reference("State"), "ring": {"type": "array"}}
+    options = ref("Options")
+    state = {"options": options, "state": ref("State"), "ring": {"type": "array"}}
     calls = [
         message_schema(
             "call",
             {"show": boolean.schema},
             **to_broker,
             op={"const": op},
-            args=schema_reference(f"Arguments.{op}"),
+            args=ref(f"Arguments.{op}"),
             now=number,
         )
         for op in OPERATIONS
     ]
-    answers = {"anyOf": [*(schema_reference(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used()]}
+    answers = any_of(*(ref(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used())
     return {
         "hello": message_schema(
-            "hello",
-            protocols={"type": "array", "items": number},
-            suite=name,
-            schema=name,
-            limits=said,
+            "hello", protocols=array(number), suite=name, schema=name, limits=said
         ),
         "call": {"oneOf": calls},
         "answer": message_schema("answer", id=number, value=answers),
         "snapshot": message_schema("snapshot", **to_broker),
-        "load": message_schema("load", {"view": schema_reference("View")}, **to_broker, **state),
+        "load": message_schema("load", {"view": ref("View")}, **to_broker, **state),
         "fork": message_schema("fork", **to_broker, **{"from": name}),
         "reset": message_schema("reset", id=number),
         "bye": message_schema("bye"),
@@ -381,12 +367,12 @@ def adapter_schemas() -> dict[str, Schema]:
     number, name, shown = NUMBER.schema, WORD.schema, {"type": "object"}
     properties = {name: codec.schema for name, codec in CAPABILITIES.items()}
     besides = {"type": "object", "properties": properties, "additionalProperties": False}
-    asked = {kind: schema_reference(f"Effect.{kind}") for kind in EFFECTS}
+    asked = {kind: ref(f"Effect.{kind}") for kind in EFFECTS}
     effects = [
         message_schema("effect", id=number, call=number, kind={"const": kind}, args=args)
         for kind, args in (*asked.items(), (FETCH, wire_codecs.record_schema({"topic": WORD})))
     ]
-    replies = schema_reference(*(f"Reply.{op}" for op in OPERATIONS))
+    replies = any_of(*(ref(f"Reply.{op}") for op in OPERATIONS))
     return {
         "welcome": message_schema(
             "welcome",

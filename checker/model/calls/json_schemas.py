@@ -1,8 +1,8 @@
-"""Helpers that build the published JSON Schema of recordings."""
+"""Helpers that build the published JSON Schemas of recordings, event logs and messages."""
 
 from collections.abc import Mapping
 
-from malachi_model.checker.model.calls.wire_codecs import Schema
+Schema = Mapping[str, object]
 
 
 def with_description(description: str, schema: Schema) -> Schema:

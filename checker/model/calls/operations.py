@@ -17,13 +17,13 @@ from malachi_model.checker.model.calls.calls import (
     Kind,
     Run,
 )
+from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import Function, Profile, Rules
 from malachi_model.checker.model.calls.terms import Term, fields
 from malachi_model.checker.model.calls.wire_codecs import (
     Codec,
     Reader,
-    Schema,
     fields_reader,
     fields_writer,
     record_schema,

@@ -15,6 +15,7 @@ from malachi_model.checker.model.calls.json_schemas import (
     FLAG,
     WHOLE,
     WORD,
+    Schema,
     any_of,
     array,
     fixed_array,
@@ -36,7 +37,7 @@ from malachi_model.checker.model.calls.terms import (
     whole,
     wrong_value,
 )
-from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, fields_writer, memoize
+from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, memoize
 from malachi_model.checker.model.calls.wire_values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata

@@ -14,10 +14,12 @@ from operator import attrgetter
 from types import CodeType
 from typing import Any, Generic, TypeVar, cast
 
+from malachi_model.checker.model.calls.json_schemas import Schema, array, record, ref
 from malachi_model.checker.model.calls.terms import (
     BITS,
     MalformedError,
     Term,
+    as_boolean,
     field,
     fields,
     items,
@@ -53,7 +55,6 @@ Value = TypeVar("Value")
 Form = TypeVar("Form")
 Key = TypeVar("Key")
 Entry = TypeVar("Entry")
-Schema = Mapping[str, object]
 Reader = Callable[[Term, str], Value]
 """A function that decodes a JSON value; it also takes the value's path, for errors."""
 
@@ -82,7 +83,7 @@ class Codec(Generic[Value]):
 
     def used(self) -> Schema:
         """Return the schema to embed in another: a `$ref` if the codec has a name."""
-        return {"$ref": f"#/$defs/{self.name}"} if self.name else self.schema
+        return ref(self.name) if self.name else self.schema
 
 
 def named_codec(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Codec[Value]:
@@ -177,7 +178,7 @@ def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
         return make(decode_bigint(term, path))
 
     inline = "(n if -SMALL < (n := {}) < SMALL else large(n))"
-    return Codec(encode, decode, {"$ref": "#/$defs/Integer"}, inline=inline)
+    return Codec(encode, decode, ref("Integer"), inline=inline)
 
 
 def encode_bigint(number: int) -> Term:
@@ -199,12 +200,7 @@ def decode_bigint(term: Term, path: str) -> int:
 INTEGER_SCHEMA: Schema = {
     "oneOf": [
         {"type": "integer", "exclusiveMinimum": -SMALL, "exclusiveMaximum": SMALL},
-        {
-            "type": "object",
-            "properties": {"#bigint": {"type": "string", "pattern": "^-?[0-9]+$"}},
-            "required": ["#bigint"],
-            "additionalProperties": False,
-        },
+        record({"#bigint": {"type": "string", "pattern": "^-?[0-9]+$"}}),
     ]
 }
 
@@ -230,13 +226,7 @@ def enum_codec(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one
     return Codec(attrgetter("_value_"), decode, {"enum": list(words)}, inline="{}._value_")
 
 
-def _decode_boolean(term: Term, path: str) -> bool:
-    if isinstance(term, bool):
-        return term
-    raise wrong_value(path, "true or false", term)
-
-
-boolean: Codec[bool] = Codec(lambda value: value, _decode_boolean, {"type": "boolean"}, inline="{}")
+boolean: Codec[bool] = Codec(lambda value: value, as_boolean, {"type": "boolean"}, inline="{}")
 
 
 def _encode_blob(value: bytes) -> Term:
@@ -253,14 +243,7 @@ def _decode_blob(term: Term, path: str) -> bytes:
 
 
 blob: Codec[bytes] = Codec(
-    _encode_blob,
-    _decode_blob,
-    {
-        "type": "object",
-        "properties": {"#bytes": {"type": "string", "contentEncoding": "base64"}},
-        "required": ["#bytes"],
-        "additionalProperties": False,
-    },
+    _encode_blob, _decode_blob, record({"#bytes": {"type": "string", "contentEncoding": "base64"}})
 )
 
 
@@ -276,7 +259,7 @@ def list_of(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
         lambda term, path: tuple(
             decode(each, f"{path}[{at}]") for at, each in enumerate(items(term, path))
         ),
-        {"type": "array", "items": codec.used()},
+        array(codec.used()),
     )
 
 
@@ -285,16 +268,6 @@ def unwrap_list(term: Term, key: str, path: str) -> list[Term]:
     if not isinstance(term, dict) or term.keys() != {key}:
         raise wrong_value(path, f'an object with the one key "{key}"', term)
     return items(term[key], path)
-
-
-def tagged_schema(key: str, inside: Schema) -> Schema:
-    """Return the schema of an object whose only key is `key`, with a value that fits `inside`."""
-    return {
-        "type": "object",
-        "properties": {key: inside},
-        "required": [key],
-        "additionalProperties": False,
-    }
 
 
 def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
@@ -318,7 +291,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
         "minItems": len(codecs),
         "maxItems": len(codecs),
     }
-    return Codec(encode, decode, tagged_schema("#tup", inside))
+    return Codec(encode, decode, record({"#tup": inside}))
 
 
 def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
@@ -343,7 +316,7 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
 
     both = [keys.used(), values.used()]
     pair: Schema = {"type": "array", "prefixItems": both, "minItems": 2, "maxItems": 2}
-    return Codec(encode, decode, tagged_schema("#map", {"type": "array", "items": pair}))
+    return Codec(encode, decode, record({"#map": array(pair)}))
 
 
 def key_text(key: object) -> str:
@@ -367,7 +340,7 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
     return Codec(
         lambda values: {"#set": [encode(each) for each in sorted(cast("Iterable[Any]", values))]},
         decode_set,
-        tagged_schema("#set", {"type": "array", "items": codec.used()}),
+        record({"#set": array(codec.used())}),
     )
 
 
@@ -410,12 +383,7 @@ def fields_reader(codecs: Mapping[str, Codec[Any]], make: Callable[..., Value]) 
 
 def record_schema(codecs: Mapping[str, Codec[Any]]) -> Schema:
     """Return the JSON Schema of an object with exactly these fields."""
-    return {
-        "type": "object",
-        "properties": {name: each.used() for name, each in codecs.items()},
-        "required": list(codecs),
-        "additionalProperties": False,
-    }
+    return record({name: each.used() for name, each in codecs.items()})
 
 
 def wrong_fields_error(found: dict[str, Term], names: frozenset[str], path: str) -> MalformedError:
@@ -517,12 +485,7 @@ def case_writer(case: UnionCase) -> Callable[[Any], Term]:
 def case_schema(case: UnionCase) -> Schema:
     """Return the schema of one alternative of a tagged union."""
     value: Schema = {"const": UNIT} if case.codec is None else case.codec.used()
-    return {
-        "type": "object",
-        "properties": {"tag": {"const": case.tag}, "value": value},
-        "required": ["tag", "value"],
-        "additionalProperties": False,
-    }
+    return record({"tag": {"const": case.tag}, "value": value})
 
 
 def optional_of(codec: Codec[Value]) -> Codec[Value | None]:

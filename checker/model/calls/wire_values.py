@@ -12,11 +12,11 @@ from operator import or_
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, TypeGuard, Union, get_args, get_origin, get_type_hints
 
+from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.calls.wire_codecs import (
     INTEGER_SCHEMA,
     Codec,
-    Schema,
     UnionCase,
     blob,
     boolean,

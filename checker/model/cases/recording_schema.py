@@ -8,6 +8,7 @@ from malachi_model.checker.model.calls.json_schemas import (
     FLAG,
     WHOLE,
     WORD,
+    Schema,
     any_of,
     array,
     fixed_array,
@@ -19,14 +20,13 @@ from malachi_model.checker.model.calls.json_schemas import (
     with_description,
 )
 from malachi_model.checker.model.calls.recording_codecs import NOUNS, STATE, STORE
-from malachi_model.checker.model.calls.wire_codecs import Schema
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.cases.recordings import FORMAT
 from malachi_model.checker.model.cases.request_faults import KINDS
 from malachi_model.reference.vnodes import RING_BITS
 
 NAMES = array(WORD)
-RANGE, SEGMENT, RECORDS = ref("range"), ref("segment"), array(ref("record"))
+SEGMENT, RECORDS = ref("segment"), array(ref("record"))
 
 ANSWERS: Mapping[str, Schema] = {
     "error": with_description(
