@@ -6,29 +6,11 @@ from itertools import islice
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.cluster.events import ABORTED
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.invariants.run_history import Instant
-from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
-from malachi_model.checker.model.promises import harm
+from malachi_model.checker.model.invariants.run_judge import RunJudge
 from malachi_model.checker.observe.simulation.implementations import Member
 from malachi_model.checker.observe.simulation.run_types import ClientHarm, SeedRun
-from malachi_model.spec.premises import clause_cited, in_words, is_tempting
-
-NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
-"""The events that occur in some scopes of `check`, but never in the simulated cluster."""
-
-
-def why_not_in_cluster(name: str) -> str | None:
-    """Return why `cluster` does not check an invariant, or None if it does."""
-    invariant = all_invariants()[name]
-    if name in harm.INVARIANTS or name in OF_REPAIRS:
-        return None
-    if is_tempting(invariant):
-        return "it is known to be false, and judges only its finding"
-    if any(each.calls and each.calls <= NO_EVENT for each in bindings_of(invariant)):
-        return "it is about a step of the coordinator that changes nothing, and so leaves no event"
-    return why_not_judged(name)
+from malachi_model.spec.premises import clause_cited, in_words
 
 
 def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:

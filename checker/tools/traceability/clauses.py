@@ -256,22 +256,6 @@ def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str,
     }
 
 
-def recheck_mutants(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tuple[Breaker, bool]]:
-    """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
-    kept = {each.clause: each for each in chosen}
-    mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
-    pages = sorted({each.test.partition("::")[0] for each in kept.values()})
-    with Pool(ROOT, pages, workers) as pool:
-        requests = (
-            mutant_request(mutants[each.mutant], [each.test], each.clause)
-            for each in kept.values()
-            if each.mutant in mutants and each.test in pool.tests
-        )
-        seen = {asked["name"]: answer["verdict"] for asked, answer in pool.run_requests(requests)}
-    for each in kept.values():
-        yield each, seen.get(each.clause) == "killed"
-
-
 def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
     """For each clause, try a sample of its code's mutants until one of its tests kills one.
 

@@ -12,19 +12,21 @@ import pytest
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.model.cases.case_judge import why_not_in_cases
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.invariants.run_history import Instant
-from malachi_model.checker.model.invariants.run_judge import RunJudge
+from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
 from malachi_model.checker.model.promises import harm
 from malachi_model.checker.observe.simulation.implementations import LocalMember
-from malachi_model.checker.observe.simulation.monitor import violations_in, why_not_in_cluster
+from malachi_model.checker.observe.simulation.monitor import violations_in
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import create_topics, open_frontends, play
 from malachi_model.checker.observe.simulation.simulator import Simulation
 from malachi_model.spec.premises import is_tempting
 from malachi_model.spec.values import replace
 
+NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
+"""The events that occur in some scopes of `check`, but never in the simulated cluster."""
 OF_TURNS = (
     "a_page_stands_in_order",
     "a_read_steps_over_no_stored_record",
@@ -100,6 +102,18 @@ def test_check_judges_every_invariant_but_those_listed():
 
 def test_check_judges_each_false_invariant_with_its_finding():
     assert all_invariants().keys() - {*TRUE} <= {each.law for each in FINDINGS}
+
+
+def why_not_in_cluster(name: str) -> str | None:
+    """Return why `cluster` does not check an invariant, or None if it does."""
+    invariant = all_invariants()[name]
+    if name in harm.INVARIANTS or name in OF_REPAIRS:
+        return None
+    if is_tempting(invariant):
+        return "it is known to be false, and judges only its finding"
+    if any(each.calls and each.calls <= NO_EVENT for each in bindings_of(invariant)):
+        return "it is about a step of the coordinator that changes nothing, and so leaves no event"
+    return why_not_judged(name)
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,8 @@ from malachi_model.checker.report.citations import (
     code_by_clause,
 )
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.mutants.mutants import mutants_of
+from malachi_model.checker.tools.mutants.mutation_run import Pool
 from malachi_model.checker.tools.traceability import clauses as breaking
 from malachi_model.checker.tools.traceability.clauses import (
     ClauseRow,
@@ -131,14 +133,28 @@ def test_what_is_listed_is_read_as_it_is_written(tmp_path: Path) -> None:
     assert path.read_text() == (ROOT / "checker/tools/traceability/breaking.toml").read_text()
 
 
+def recheck_mutants(chosen):
+    """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
+    kept = {each.clause: each for each in chosen}
+    mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
+    pages = sorted({each.test.partition("::")[0] for each in kept.values()})
+    with Pool(ROOT, pages, 1) as pool:
+        requests = (
+            breaking.mutant_request(mutants[each.mutant], [each.test], each.clause)
+            for each in kept.values()
+            if each.mutant in mutants and each.test in pool.tests
+        )
+        seen = {asked["name"]: answer["verdict"] for asked, answer in pool.run_requests(requests)}
+    for each in kept.values():
+        yield each, seen.get(each.clause) == "killed"
+
+
 @pytest.mark.slow
 def test_a_listed_mutant_makes_the_test_of_its_clause_fail() -> None:
     quick = [each for each in breaking.listed_mutants() if "test_ranges.py" in each.test][::6]
 
     assert quick
-    assert [
-        each.clause for each, is_noticed in breaking.recheck_mutants(quick, 1) if not is_noticed
-    ] == []
+    assert [each.clause for each, is_noticed in recheck_mutants(quick) if not is_noticed] == []
 
 
 def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path, golden) -> None:
