@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from malachi_model.checker.conform import suite_run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
-from malachi_model.checker.conform.known_failures import Mistakes, SharedDefect, cause_key
+from malachi_model.checker.conform.known_failures import Mistakes, SharedDefect
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits
 from malachi_model.checker.conform.mismatches import CauseKey
 from malachi_model.checker.conform.scenarios import Scenario
@@ -54,7 +54,7 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
     runs: dict[CauseKey, tuple[Scenario, tuple[Step, ...]]] = {}
     for result in results:
         for failure in result.failures:
-            key, steps = cause_key(failure.finding), failure.steps or result.scenario.steps
+            key, steps = failure.finding.key, failure.steps or result.scenario.steps
             if key not in runs or len(steps) < len(runs[key][1]):
                 runs[key] = result.scenario, steps
     return runs
@@ -68,7 +68,7 @@ def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[Caus
     for key, (scenario, steps) in runs.items():
         if any(isinstance(step, BrokerCall) and step.op in broker.calls for step in steps):
             finding = bench.play(scenario, steps, level).finding
-            if finding is not None and cause_key(finding) == key:
+            if finding is not None and finding.key == key:
                 found.add(key)
     return found
 

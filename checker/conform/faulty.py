@@ -20,6 +20,7 @@ from malachi_model.checker.model.calls.calls import (
     Run,
 )
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation, operation_with
+from malachi_model.checker.model.calls.repairs import PRODUCES, READS
 from malachi_model.checker.model.calls.rules import Function, Profile
 from malachi_model.checker.model.defects import reading
 from malachi_model.checker.model.defects.defects import FAULTS
@@ -36,9 +37,7 @@ from malachi_model.spec.vocabulary import Count, Dispatch, Offset, Page, RangeId
 Taking = Callable[[Function, Effects], Effects]
 """A function that adds a defect to the way a call sends commands, appends or reads."""
 BOTH = ("record_fence", "record_seal")
-PRODUCES = ("produce", "produce_plan")
 HEALS = ("apply_heal", "apply_heal_reply")
-READS = ("read", "read_consume", "stream_history", "read_history")
 MADE_IN: Mapping[str, tuple[str, ...]] = {
     "record_fence": BOTH,
     "produce_plan": PRODUCES,

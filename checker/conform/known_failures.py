@@ -92,11 +92,6 @@ class CheckedResult:
         return not self.complaint
 
 
-def cause_key(finding: CallMismatch) -> CauseKey:
-    """Return the key with which a mismatch is looked up in the list of known failures."""
-    return finding.key
-
-
 def read_known(path: Path) -> tuple[KnownFailure, ...]:
     """Read the list of known failures from a file. Raises KnownError."""
     try:
@@ -354,7 +349,7 @@ def distinct_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
         for failure in each.result.failures:
-            cause = cause_key(failure.finding)
+            cause = failure.finding.key
             shown.setdefault(cause, []).append((each.result.scenario.id, failure))
     for key, several in shown.items():
         best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))

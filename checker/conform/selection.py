@@ -83,7 +83,7 @@ class ConformSettings:
         files = [one.path for one in scenarios if one.path is not None]
         empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
         unused = (
-            each for each in self.only if not any(id_matches(one, [each]) for one in scenarios)
+            each for each in self.only if not any(name_matches(one.id, [each]) for one in scenarios)
         )
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
@@ -107,7 +107,7 @@ class ConformSettings:
         return [
             one if is_defensive or one.path else replace(one, may_be_tamed=True)
             for one in scenarios
-            if id_matches(one, self.only) and is_in_a_profile(one)
+            if name_matches(one.id, self.only) and is_in_a_profile(one)
         ]
 
 
@@ -158,11 +158,6 @@ def may_match_prefix(pattern: str, prefix: str) -> bool:
     """Return whether a glob may match a name with this prefix, judging by its literal start."""
     begun = re.split(r"[*?[]", pattern, maxsplit=1)[0]
     return begun.startswith(prefix) or (begun != pattern and prefix.startswith(begun))
-
-
-def id_matches(scenario: Scenario, only: Sequence[str]) -> bool:
-    """Return whether a scenario's id matches one of the patterns; True if there are none."""
-    return name_matches(scenario.id, only)
 
 
 def name_matches(name: str, only: Sequence[str]) -> bool:

@@ -117,7 +117,7 @@ class ReferenceAdapter:
         if kind == "call":
             return self._handle_call(message, effect)
         if kind == "snapshot":
-            front = self._frontend(message)
+            front = self.brokers[text(message["broker"], "broker")]
             return self._response("state", message, reported_state.encode_state(front))
         if kind == "hello":
             return self._welcome()
@@ -160,10 +160,6 @@ class ReferenceAdapter:
         if "show" in message and name in self.brokers:
             answer["state"] = reported_state.encode_state(self.brokers[name])
         return answer
-
-    def _frontend(self, message: Message) -> Frontend:
-        """Return the frontend that a message names."""
-        return self.brokers[text(message["broker"], "broker")]
 
     def _response(self, kind: str, message: Message, value: Term) -> Message:
         """Return a message of this kind that answers `message` with a value."""

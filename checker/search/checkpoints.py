@@ -201,7 +201,7 @@ class Keeper:
         replace_file(self.folder / STATE, content.encode())
         if old is not None and old.generation != generation:
             for partition in range(len(place.counts)):
-                self._rows_path(old.generation, partition).unlink(missing_ok=True)
+                rows_file(self.folder, old.generation, partition).unlink(missing_ok=True)
         self._state, self._last = state, time.monotonic()
 
     def _append_rows(self, generation: int, place: Frontier, rows: RowBytes) -> tuple[int, ...]:
@@ -211,12 +211,9 @@ class Keeper:
             start = check = 0
             if old is not None and old.generation == generation:
                 start, check = old.counts[partition], old.row_sums[partition]
-            path = self._rows_path(generation, partition)
+            path = rows_file(self.folder, generation, partition)
             sums.append(append_durably(path, start * size, rows(partition, start, end), check))
         return tuple(sums)
-
-    def _rows_path(self, generation: int, partition: int) -> Path:
-        return rows_file(self.folder, generation, partition)
 
 
 def rows_file(folder: Path, generation: int, partition: int) -> Path:

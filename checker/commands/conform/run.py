@@ -32,7 +32,7 @@ from malachi_model.checker.conform.reports import (
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.scenarios import Scenario, UnwritableError, case_of
-from malachi_model.checker.conform.selection import ConformSettings, id_matches, profiles_named
+from malachi_model.checker.conform.selection import ConformSettings, name_matches, profiles_named
 from malachi_model.checker.conform.suite_run import Bench, needs_missing_hash, run_scenario
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cases.case_files import written
@@ -441,7 +441,10 @@ def play_selected(
         exhaustive_suite(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes
     ]
     every = [one for each in exhausted for one in each.scenarios]
-    scenarios = [*asked.select(available), *(one for one in every if id_matches(one, asked.only))]
+    scenarios = [
+        *asked.select(available),
+        *(one for one in every if name_matches(one.id, asked.only)),
+    ]
     left_out = [one.id for one in scenarios if needs_missing_hash(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
     found: dict[int, known_failures.CheckedResult] = {}

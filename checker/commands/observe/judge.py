@@ -166,7 +166,7 @@ def judge(
         groups = group_files(paths, kind, stack)
         refuse_unused_options(options, groups)
         if len(groups) == 1 and groups[0].kind:
-            return show_report(groups[0], judge_or_refuse(groups[0], options), form)
+            return with_heading(groups[0], judge_or_refuse(groups[0], options)).show(form)
         if form == "json" and not any(each.kind for each in groups):
             return show_empty_report(groups, options)
         return judge_and_show_all(groups, options, form)
@@ -308,11 +308,6 @@ def with_heading(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
         content=lambda: {"kind": group.kind, **outcome.content()},
         lines=(line for part in (group.heading_lines(), outcome.lines) for line in part),
     )
-
-
-def show_report(group: FileGroup, outcome: JudgeOutcome, form: Format) -> Exit:
-    """Print the report on one group of files, and return its exit code."""
-    return with_heading(group, outcome).show(form)
 
 
 def show_empty_report(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:

@@ -253,7 +253,7 @@ def group_by_cause(
                 entry = None if each.known is None else each.known.key
                 key: object = entry
                 if failure is not None:
-                    cause = known_failures.cause_key(failure.finding)
+                    cause = failure.finding.key
                     key = mistakes.get(cause, cause)
                 said = "" if is_ordinary_failure(each) else each.complaint
                 found.setdefault((key, said), []).append(FailingScenario(each, failure))

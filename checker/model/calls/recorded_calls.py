@@ -29,7 +29,14 @@ from malachi_model.checker.model.calls.recording_codecs import (
     codec_for,
     field_codecs,
 )
-from malachi_model.checker.model.calls.terms import MalformedError, Term, field, whole, wrong_value
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    as_text,
+    field,
+    whole,
+    wrong_value,
+)
 from malachi_model.checker.model.calls.wire_codecs import Codec, Reader, fields_writer
 from malachi_model.checker.model.calls.wire_values import field_names, is_refusal_type
 from malachi_model.reference.controlplane import Metadata
@@ -52,11 +59,6 @@ from malachi_model.spec.vocabulary import (
     TopicName,
     VnodeId,
 )
-
-
-def as_text(term: Term) -> str:
-    """Return a string unchanged, and serialize any other JSON value to a string."""
-    return term if isinstance(term, str) else json.dumps(term, sort_keys=True)
 
 
 def parse_if_json(said: str) -> Term:
@@ -264,13 +266,13 @@ def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]
     }
 
 
-def read_frontend(term: Term, running: Frontend, name: str = "state") -> Frontend:
+def read_frontend(term: Term, running: Frontend) -> Frontend:
     """Decode a recorded frontend.
 
     Its options, and the fields that recordings omit, come from `running`, the reference's frontend
     in the replay.
     """
-    held = STATE.decode(term, name)
+    held = STATE.decode(term, "state")
     held["view"] = view_from_metadata(Metadata(**held["view"]), running.view)
     return Frontend(running.options, **held)
 
@@ -349,13 +351,13 @@ def metadata_of_vnode(
     )
 
 
-def read_logs(term: Term, running: Map[SegmentId, Log], name: str = "store") -> Map[SegmentId, Log]:
+def read_logs(term: Term, running: Map[SegmentId, Log]) -> Map[SegmentId, Log]:
     """Decode the recorded log of each segment.
 
     Recordings omit the contents of records. A record gets its content from the one with the same
     key and offset in `running`, the logs of the replay.
     """
-    logs = STORE.decode(term, name)
+    logs = STORE.decode(term, "store")
     return Map((one, complete_log(log, running.get(one, log))) for one, log in logs.items())
 
 

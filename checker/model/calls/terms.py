@@ -54,6 +54,11 @@ def text(term: Term, name: str) -> str:
     return term
 
 
+def as_text(term: Term) -> str:
+    """Return a string unchanged, and serialize any other JSON value to a string."""
+    return term if isinstance(term, str) else json.dumps(term, sort_keys=True)
+
+
 def as_boolean(term: Term, name: str) -> bool:
     """Return a JSON value if it is a boolean; else raise MalformedError."""
     if isinstance(term, bool):

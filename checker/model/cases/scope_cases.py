@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
 from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
-from malachi_model.checker.model.cases.value_paths import expected_text, text_at
+from malachi_model.checker.model.cases.value_paths import text_at
 from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import all_checks, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
@@ -283,10 +283,10 @@ class ScopeRun:
 
     def record_mismatches(self, number: int, taken: ScopeStep, after: Parts) -> None:
         """Compare a state with the step's expected values, and record each mismatch."""
-        shown = self.show(after)
+        displayed = self.show(after)
         for path, value in taken.state.items():
             try:
-                got, expected = text_at(shown, path), expected_text(value)
+                got, expected = text_at(displayed, path), shown(value)
             except MalformedError as error:
                 raise StepError(number, str(error)) from None
             if not is_same_value(path, expected, got):

@@ -156,11 +156,6 @@ def is_path_prefix(name: str, path: str) -> bool:
     return path.startswith(name) and (not rest or rest[0] in ".[")
 
 
-def expected_text(term: Term) -> str:
-    """Format a value that a case expects as a string, the way a state's values are displayed."""
-    return shown(term)
-
-
 def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
     """Yield a JSON value and each value inside it, with its path, such as `offsets[t.0]`."""
     yield path, term

@@ -11,11 +11,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from malachi_model.checker.model.calls.terms import as_text
 from malachi_model.checker.observe.histories import anomalies, offsets
 from malachi_model.checker.observe.histories.anomalies import NEVER, HistoryVerdict, Sighting, Spot
 from malachi_model.checker.observe.histories.envelopes import Object, Writers, split_line
 from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
-from malachi_model.checker.observe.histories.native import as_string, quote
+from malachi_model.checker.observe.histories.native import quote
 from malachi_model.checker.observe.histories.offsets import PartitionLog, ReadRun, SentRecord
 from malachi_model.checker.support.wording import counted
 
@@ -393,7 +394,7 @@ class ClientLogParser:
         self._topics.add(topic_of(found))
         logs.producers.add(self._session)
         sent = SentRecord(
-            PRODUCING, as_string(found["value"]), spot, clock=self._session, answered=spot
+            PRODUCING, as_text(found["value"]), spot, clock=self._session, answered=spot
         )
         is_error = found["name"] == "producer_send_error"
         if (
@@ -426,7 +427,7 @@ class ClientLogParser:
             run = self._runs[partition] = ReadRun(self._client, began=self._time)
             self._logs.runs[partition].append(run)
         spot = Spot(line, self._source.label)
-        run.pages.append(offsets.PolledPage(spot, [(offset, as_string(found["value"]))]))
+        run.pages.append(offsets.PolledPage(spot, [(offset, as_text(found["value"]))]))
         self._unsummed[partition] += 1
 
     def _check_summary(self, line: int, found: dict[str, Any]) -> None:

@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, ClassVar, Literal, cast, get_args
 
+from malachi_model.checker.model.calls.terms import as_text
 from malachi_model.checker.observe.histories.anomalies import HistoryClient, Outcome
 from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, HistoryFile
 
@@ -321,13 +322,8 @@ def parse_records(value: object, name: str) -> tuple[tuple[str | None, str], ...
         if not isinstance(each, dict) or "value" not in each:
             raise HistoryError(f"a record is {quote(each)}, and has no value")
         key = each.get("key")
-        made.append((None if key is None else as_string(key), as_string(each["value"])))
+        made.append((None if key is None else as_text(key), as_text(each["value"])))
     return tuple(made)
-
-
-def as_string(value: object) -> str:
-    """Return a key or a value as a string, using its JSON if it is not a string."""
-    return value if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
 
 def parse_count(value: object, name: str) -> int:

@@ -8,6 +8,7 @@ another, and their order does not change the verdict.
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 
 from malachi_model.checker.observe.histories import anomalies, cursor_chains, records
 from malachi_model.checker.observe.histories.anomalies import ADVICE, NEVER, Anomalies, Effort, Kind
@@ -152,8 +153,9 @@ class StreamJudge:
         This is wrong even with at-least-once delivery: a reader that goes back to a commit gets
         records again in a later page, never twice in one.
         """
+        begun = attrgetter("begun")
         for record, count in Counter(page.records).items():
-            if count > 1 and 0 < bisect_left(record.copies, page.line, key=earliest_time) < count:
+            if count > 1 and 0 < bisect_left(record.copies, page.line, key=begun) < count:
                 self._report_duplicate(record, page, page)
 
     def _report_duplicate(self, record: HistoryRecord, page: ReadPage, first: ReadPage) -> None:
@@ -184,7 +186,9 @@ class StreamJudge:
         if is_after_gap:
             return
         if copy.begun > since:
-            for at in range(bisect_left(stored, float(since), key=stored_by), len(stored)):
+            for at in range(
+                bisect_left(stored, float(since), key=attrgetter("stored")), len(stored)
+            ):
                 if stored[at].stored >= copy.begun:
                     break
                 if stored[at] not in reading.got and stored[at] not in reading.missing:
@@ -345,13 +349,3 @@ def stream_name(page: ReadPage) -> str:
 def ordinal_word(copy: RecordCopy) -> str:
     """Return which copy of its record this is: `second` for index 1, `third`, `4th` and so on."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
-
-
-def earliest_time(copy: RecordCopy) -> int:
-    """Return the earliest time at which a copy of a record can have been stored, for sorting."""
-    return copy.begun
-
-
-def stored_by(copy: RecordCopy) -> float:
-    """Return the time by which a copy of a record was certainly stored, for sorting."""
-    return copy.stored
