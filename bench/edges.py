@@ -17,13 +17,10 @@ from typing import Any
 
 from bench.scene_cases import Case, called
 from bench.scenes import SCENES
-from malachi_model.checker.conform.exhaustive import (
-    Transition,
-    decode_transition,
-    encode_transition,
-    transition_of,
-)
+from malachi_model.checker.conform.exhaustive import Transition, decode_transition, transition_of
+from malachi_model.checker.conform.messages import load_message
 from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.environment import ANSWERS, CommandAnswer
 from malachi_model.checker.model.calls.events import Callbacks, Event
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_bytes
@@ -68,6 +65,18 @@ def noted(
         return answered
 
     return outer
+
+
+def encode_transition(one: Transition) -> dict[str, Any]:
+    """Encode a transition as a JSON object for `edges.jsonl`."""
+    told = load_message(0, "", one.before)
+    answers = [CommandAnswer(each.reply, each.view) for each in one.heard]
+    return {
+        "op": one.op,
+        **{name: told[name] for name in ("options", "state", "ring")},
+        "args": OPERATIONS[one.op].encode(dict(one.args)),
+        "heard": [ANSWERS["command"].encode(each) for each in answers],
+    }
 
 
 def edges() -> Iterator[str]:

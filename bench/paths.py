@@ -15,9 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from bench.scene_cases import Difference, departure, explored
+from bench.scene_cases import Difference, RandomDraw, departure, explored
 from bench.scenes import SCENES
-from malachi_model.checker.prove.paths import ExcludedError, RandomDraw
+from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
 
 INPUTS = 10_000

@@ -5,17 +5,18 @@ for each condition three: at its edge, below it and above it.
 """
 
 import random
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from bench.scenes import Scene
 from malachi_model.checker.prove.integers import Atom, value_of
 from malachi_model.checker.prove.paths import (
     CodePath,
+    Draw,
     ExcludedError,
     Explorer,
-    RandomDraw,
     ReplayedDraw,
+    Value,
     using_draw,
 )
 from malachi_model.checker.prove.solving import Clause, Solver, Values
@@ -23,6 +24,37 @@ from malachi_model.checker.prove.stand_ins import symbolic_lengths, with_concret
 
 Shape = frozenset[tuple[str, int]]
 """The picks of a scene."""
+SMALL = 6
+LARGE = 1 << 40
+
+
+class RandomDraw(Draw):
+    """A source of proof inputs that returns random values, and records them.
+
+    Most integers are small, so that they are often equal.
+    """
+
+    def __init__(self, source: random.Random) -> None:
+        super().__init__()
+        self.source = source
+        self.values: dict[str, int] = {}
+        self.picks: dict[str, int] = {}
+        self.base = source.choice((0, 0, 0, source.randrange(LARGE)))
+
+    def integer(self, name: str, at_least: int | None = None) -> int:
+        """Return a random integer, no less than `at_least`, and record it under `name`."""
+        value = self.base + self.source.randrange(-2, SMALL)
+        if self.base and self.source.random() < 1 / 3:
+            value -= self.base
+        self.values[name] = value if at_least is None else max(value, at_least)
+        return self.values[name]
+
+    def pick(self, name: str, options: Sequence[Value]) -> Value:
+        """Return a random option, and record its index under `name`."""
+        self.picks[name] = self.source.randrange(len(options))
+        return options[self.picks[name]]
+
+
 Explored = Mapping[Shape, tuple[CodePath[object], ...]]
 """The paths of each shape."""
 

@@ -21,7 +21,7 @@ from importlib.resources import files
 from typing import Any
 
 from malachi_model.checker.conform.logged_views import command_log
-from malachi_model.checker.conform.messages import Capabilities, Welcome, load_message
+from malachi_model.checker.conform.messages import Capabilities, Welcome
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import loaded_frontend
@@ -153,18 +153,6 @@ def collect_calls(scope: str) -> ScopeCalls:
 
 EDGES = "edges"
 """The name that selects the boundary cases in `edges.jsonl` instead of a scope."""
-
-
-def encode_transition(one: Transition) -> dict[str, Any]:
-    """Encode a transition as a JSON object for `edges.jsonl`."""
-    told = load_message(0, "", one.before)
-    answers = [environment.CommandAnswer(each.reply, each.view) for each in one.heard]
-    return {
-        "op": one.op,
-        **{name: told[name] for name in ("options", "state", "ring")},
-        "args": OPERATIONS[one.op].encode(dict(one.args)),
-        "heard": [ANSWERS["command"].encode(each) for each in answers],
-    }
 
 
 def decode_transition(line: str) -> Transition:

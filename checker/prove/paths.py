@@ -3,11 +3,10 @@
 The function gets its integers and its choices among options from a `Draw`. One kind of `Draw`, the
 `Explorer`, returns symbolic integers. Each run repeats the previous run's decisions up to the last
 unexplored branch, and takes that branch. At each comparison, the solver says which branches are
-feasible. `ReplayedDraw` and `RandomDraw` return concrete integers, so the same function also runs
-as one plain call.
+feasible. `ReplayedDraw` returns concrete integers, so the same function also runs as one plain
+call.
 """
 
-import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -18,9 +17,6 @@ from malachi_model.checker.prove.integers import DECIDERS, Atom, KnownBounds, Nu
 from malachi_model.checker.prove.solving import Clause, Solver, Values
 
 Value = TypeVar("Value")
-
-SMALL = 6
-LARGE = 1 << 40
 
 
 class ExcludedError(Exception):
@@ -97,33 +93,6 @@ class ReplayedDraw(Draw):
     def pick(self, name: str, options: Sequence[Value]) -> Value:
         """Return the option that was given for this name, or the first one."""
         return options[self.picks.get(name, 0)]
-
-
-class RandomDraw(Draw):
-    """A source of proof inputs that returns random values, and records them.
-
-    Most integers are small, so that they are often equal.
-    """
-
-    def __init__(self, source: random.Random) -> None:
-        super().__init__()
-        self.source = source
-        self.values: dict[str, int] = {}
-        self.picks: dict[str, int] = {}
-        self.base = source.choice((0, 0, 0, source.randrange(LARGE)))
-
-    def integer(self, name: str, at_least: int | None = None) -> int:
-        """Return a random integer, no less than `at_least`, and record it under `name`."""
-        value = self.base + self.source.randrange(-2, SMALL)
-        if self.base and self.source.random() < 1 / 3:
-            value -= self.base
-        self.values[name] = value if at_least is None else max(value, at_least)
-        return self.values[name]
-
-    def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Return a random option, and record its index under `name`."""
-        self.picks[name] = self.source.randrange(len(options))
-        return options[self.picks[name]]
 
 
 Result = TypeVar("Result")

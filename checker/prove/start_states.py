@@ -633,11 +633,6 @@ STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
     "recover mute": _draw_before_recovery,
 }
 """For each rule of the model, the function that builds the symbolic state before its step."""
-IDLE: Mapping[str, str] = {
-    "hold": "a batch that is held fails: no law of numbers looks at either",
-    "lose fence": "a message is gone, and what is true of any one is true of those that are left",
-}
-"""The rules that cannot break any invariant about integers, each with the reason."""
 
 
 def step_with_records(step: Step, records: tuple[object, ...]) -> Step:

@@ -43,7 +43,7 @@ from malachi_model.checker.prove.proving import (
 )
 from malachi_model.checker.prove.refuting import KNOWN, REFUTED, is_covered, rules_of
 from malachi_model.checker.prove.stand_ins import LazySeen
-from malachi_model.checker.prove.start_states import IDLE, STATES_BEFORE
+from malachi_model.checker.prove.start_states import STATES_BEFORE
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.truth import Seen
 from tests.support.schemas import validator
@@ -131,6 +131,13 @@ def test_what_cannot_be_asked_for_is_told(
 
     assert code == Exit.USAGE
     golden("prove", capsys.readouterr().err)
+
+
+IDLE = {
+    "hold": "a batch that is held fails: no law of numbers looks at either",
+    "lose fence": "a message is gone, and what is true of any one is true of those that are left",
+}
+"""The rules that cannot break any invariant about integers, each with the reason."""
 
 
 def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:

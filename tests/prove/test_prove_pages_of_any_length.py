@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 
+from bench.scene_cases import RandomDraw
 from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.exact_pages import (
     IterationDoneError,
     iteration_obligation,
     patched_for_one_iteration,
 )
-from malachi_model.checker.prove.paths import Draw, ExcludedError, RandomDraw, using_draw
+from malachi_model.checker.prove.paths import Draw, ExcludedError, using_draw
 from malachi_model.checker.prove.proof_run import counterexample_json
 from malachi_model.checker.prove.proving import replay_refuted
 from malachi_model.checker.prove.readers import CHILD, UNTROUBLED, any_range, reader_of
