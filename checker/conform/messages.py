@@ -125,7 +125,7 @@ def effect_message(number: int, call: Term, kind: Kind, value: Effect) -> Messag
     return {"type": "effect", "id": number, "call": call, "kind": kind, "args": args}
 
 
-def reply_message(number: int, value: Term) -> Message:
+def reply_message(number: Term, value: Term) -> Message:
     """Return the message by which an adapter replies to a call."""
     return {"type": "reply", "id": number, "value": value}
 

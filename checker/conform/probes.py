@@ -26,7 +26,7 @@ from malachi_model.spec.vocabulary import START, Broker, Offset, RangeId, Roll, 
 
 TOPIC = vocabulary.TopicName("t")
 ROOT, LEFT, RIGHT = (RangeId(TOPIC, Sequence(seq)) for seq in range(3))
-FIRST, SECOND = (SegmentId(ROOT, Sequence(seq)) for seq in range(2))
+FIRST = SegmentId(ROOT, Sequence(0))
 B1, B2, B3 = (Broker(f"b{number}") for number in (1, 2, 3))
 RECORDS = (vocabulary.Record(b"a", b"v"),)
 

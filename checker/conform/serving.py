@@ -118,7 +118,11 @@ class ReferenceAdapter:
             return self._handle_call(message, effect)
         if kind == "snapshot":
             front = self.brokers[text(message["broker"], "broker")]
-            return self._response("state", message, reported_state.encode_state(front))
+            return {
+                "type": "state",
+                "id": message["id"],
+                "value": reported_state.encode_state(front),
+            }
         if kind == "hello":
             return self._welcome()
         if kind == "bye":
@@ -156,14 +160,10 @@ class ReferenceAdapter:
             return {"type": "crash", "id": message["id"], **said}
         if front is not self.blank:
             self.brokers[name] = front
-        answer = self._response("reply", message, operation.reply.encode(reply))
+        answer = messages.reply_message(message["id"], operation.reply.encode(reply))
         if "show" in message and name in self.brokers:
             answer["state"] = reported_state.encode_state(self.brokers[name])
         return answer
-
-    def _response(self, kind: str, message: Message, value: Term) -> Message:
-        """Return a message of this kind that answers `message` with a value."""
-        return {"type": kind, "id": message["id"], "value": value}
 
     def _welcome(self) -> Message:
         """Return the `welcome` message, with the calls and capabilities of this adapter."""

@@ -14,7 +14,7 @@ from inspect import currentframe
 from itertools import islice
 from math import gcd
 from traceback import walk_stack
-from typing import Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
+from typing import Literal, NamedTuple, NoReturn, Protocol, cast
 
 from malachi_model.checker.support.formulas import Formula
 
@@ -27,7 +27,6 @@ Parts = tuple[tuple[str, int], ...]
 Each name occurs only once.
 """
 Kind = Literal["<=", "=="]
-Named = TypeVar("Named", bound=int)
 TERM = "@"
 """A prefix for the name of a symbolic integer: the rest of the name is an SMT-LIB term."""
 

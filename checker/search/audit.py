@@ -83,7 +83,6 @@ class DeclaredVariables(Mapping[str, Hashable]):
 
 Answer = Sequence[Outcome] | bool
 Ask = Callable[..., Answer]
-FAILED = False, ()
 
 
 class AuditedCall(NamedTuple):

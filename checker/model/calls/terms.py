@@ -120,7 +120,6 @@ def format_integer(value: int) -> str:
     return str(value) if is_short else f"a number of {int(value).bit_length()} bits"
 
 
-LINE_BYTES = 16 * 2**20
 VALUES = 1_000_000
 """The maximum number of JSON values in one line, which limits the memory for parsing."""
 EXCERPT = 80

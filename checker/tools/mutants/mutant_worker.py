@@ -34,8 +34,6 @@ BASE = ("reference", "checker", "spec")
 
 An `assert` that fails there counts as an exception, not as a test that kills the mutant.
 """
-SLOWER = 6
-"""A test times out if a mutant makes it slower by more than this factor."""
 PATIENCE = 2
 """Testing a mutant stops after this many tests have timed out with it."""
 
