@@ -48,17 +48,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Range,
-    RangeId,
-    Record,
-    Roll,
-    Segment,
-    SegmentId,
-    Topic,
-    TopicName,
-    VnodeId,
-)
+from malachi_model.spec.vocabulary import Roll, Segment, SegmentId, TopicName
 
 
 def parse_if_json(said: str) -> Term:
@@ -173,7 +163,7 @@ def _read_store_reply(term: Term, name: str) -> replies.ReadReply:
         case {"error": reason, **rest} if not rest:
             return read_refusal(reason, name)
         case {"ok": found, **rest} if not rest:
-            return replies.Records(codec_for(tuple[Record, ...]).decode(found, name))
+            return replies.Records(codec_for(tuple[vocabulary.Record, ...]).decode(found, name))
         case _:
             raise wrong_value(name, "the answer to a read", term)
 
@@ -306,7 +296,11 @@ def view_from_metadata(whole: Metadata, running: View) -> View:
     return replace(running, vnodes=Map(vnodes))
 
 
-def keyspace_size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) -> int:
+def keyspace_size_of(
+    one: vocabulary.RangeId,
+    running: vocabulary.Range | None,
+    topics: Map[TopicName, vocabulary.Topic],
+) -> int:
     """Return the keyspace size of a recorded range, which recordings omit.
 
     It comes from `running`, the same range in the replay, or else from the range's topic.
@@ -330,7 +324,7 @@ def fill_segment(one: SegmentId, shown: Segment, running: Segment | None) -> Seg
 
 
 def metadata_of_vnode(
-    whole_view: Metadata, vnode: VnodeId, running: View, migrating: frozenset[TopicName]
+    whole_view: Metadata, vnode: vocabulary.VnodeId, running: View, migrating: frozenset[TopicName]
 ) -> Metadata:
     """Return the part of the whole control plane's metadata that one vnode owns.
 

@@ -8,13 +8,6 @@ from typing import Any, Literal
 from malachi_model.checker.model.calls import environment, recording_codecs
 from malachi_model.checker.model.calls.environment import as_effect, change_replica, fence_replica
 from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.recording_codecs import (
-    HELD,
-    NATURAL,
-    STATE,
-    STORE,
-    codec_for,
-)
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, items, text
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.broken_clauses import clause_of
@@ -45,7 +38,7 @@ def expected_differences(expected: Mapping[str, Term], made: MadeCall) -> Iterat
     if "effects" in expected:
         yield from effect_differences(items(expected["effects"], "effects"), made.effects)
     for key, there, known in (
-        ("state", made.state, sorted(HELD)),
+        ("state", made.state, sorted(recording_codecs.HELD)),
         ("plane", made.plane, sorted(recording_codecs.LISTED)),
         ("store", {"store": made.store}, ["store"]),
     ):
@@ -115,7 +108,9 @@ def store_differences(
             else {}
             for log in (old, new)
         )
-        for one in differences("store", *(STORE.encode(Map(each)) for each in tails)):
+        for one in differences(
+            "store", *(recording_codecs.STORE.encode(Map(each)) for each in tails)
+        ):
             key = re.fullmatch(r"(?s)(.*\.keys)\[(\d+)\]", one.path)
             yield replace(one, path=f"{key[1]}[{int(key[2]) + kept}]") if key else one
 
@@ -378,7 +373,11 @@ class CallCaseRun:
             reply = Latch(end, size)
         else:
             holds = terms["holds"] = self.resolve_references(step.holds)
-            form = NATURAL if isinstance(holds, int) else codec_for(tuple[Record, ...])
+            form = (
+                recording_codecs.NATURAL
+                if isinstance(holds, int)
+                else recording_codecs.codec_for(tuple[Record, ...])
+            )
             left = form.decode(holds, "holds")
             running.world = change_replica(running.world, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
@@ -414,7 +413,9 @@ class CallCaseRun:
         """Return the encoded frontends, control plane and, if `has_store`, store, by name."""
         machine = self.caller.machine
         by_name = sorted(machine.frontends.items())
-        fronts: dict[str, Term] = {name: STATE.encode(front) for name, front in by_name}
+        fronts: dict[str, Term] = {
+            name: recording_codecs.STATE.encode(front) for name, front in by_name
+        }
         _, fronts["plane"], fronts["store"] = machine.encoded_state("", has_store=has_store)
         return fronts
 

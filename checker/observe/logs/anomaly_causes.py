@@ -16,12 +16,7 @@ from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.native import parse_cursor
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import (
-    LogEvent,
-    parse_record,
-    position_of,
-    range_of,
-)
+from malachi_model.checker.observe.logs.log_format import LogEvent
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
@@ -110,8 +105,12 @@ class Tracer:
         for segment, last, records, is_certain in batches_in(event):
             for at, trail in self._traced_records(records):
                 one = log_format.parse_segment_id(segment, "segment")
-                record = parse_record(records[at], "records")
-                found = last - len(records) + 1 + at, is_certain, position_of(record.key, 1 << 32)
+                record = log_format.parse_record(records[at], "records")
+                found = (
+                    last - len(records) + 1 + at,
+                    is_certain,
+                    log_format.position_of(record.key, 1 << 32),
+                )
                 facts = self._judge.segments.facts_of(one, event.until)
                 append_limited(trail.positions, RecordPosition(event.place, one, *found, facts))
 
@@ -207,7 +206,9 @@ def guess_cause(trail: Trail, report: LogReport) -> Cause | None:
     if at is None and trail.anomaly.value is not None:
         return None
     harm = [
-        LossHint(one.place, range_of(each), one.text) for one in report.harm for each in one.about
+        LossHint(one.place, log_format.range_of(each), one.text)
+        for one in report.harm
+        for each in one.about
     ]
     signs = sorted(report.signs) + harm
     if at is not None:
@@ -294,6 +295,6 @@ def cause_of(trail: Trail, impossible: list[LogViolation]) -> Cause | None:
             what = "this event is impossible" if is_certain else PROBABLY.format("segment")
             return each.place, f"{how}{what} ({each.clause})"
     for each in impossible if direct is None and at is not None else ():
-        if at is not None and at.segment_id.range_id in map(range_of, each.about):
+        if at is not None and at.segment_id.range_id in map(log_format.range_of, each.about):
             return each.place, f"{PROBABLY.format('range')} ({each.clause})"
     return direct

@@ -17,12 +17,7 @@ from malachi_model.checker.observe.logs.controlplane import CommandLog
 from malachi_model.checker.observe.logs.delivery import PAGES, Duties, logs_reads, omissions_of
 from malachi_model.checker.observe.logs.effects import parse_call
 from malachi_model.checker.observe.logs.frontends import FrontendLog, Read
-from malachi_model.checker.observe.logs.log_format import (
-    KIND_OF,
-    LogEvent,
-    effects_in,
-    parse_segment_id,
-)
+from malachi_model.checker.observe.logs.log_format import KIND_OF, LogEvent
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch
 from malachi_model.checker.observe.logs.segments import Segments
@@ -136,7 +131,9 @@ class EventLogJudge:
         if copy := store.judge_event(event):
             self.segments.note_answer(event, copy)
         elif event.name == "drop":
-            self.segments.note_drop(event, parse_segment_id(event.fields["segment"], "segment"))
+            self.segments.note_drop(
+                event, log_format.parse_segment_id(event.fields["segment"], "segment")
+            )
 
     def _judge_or_queue(self, event: LogEvent) -> None:
         """Judge a call, or queue it until its control plane entries come or the queue is full."""
@@ -331,7 +328,9 @@ def indexes_reached(event: LogEvent, seen: LoggedCall) -> dict[VnodeId, int]:
 def command_indexes(event: LogEvent) -> Indexes:
     """Return the vnode (control plane shard) and log index of each command that a call sent."""
     return [
-        vnode_and_index(event.header, each) for each in effects_in(event.fields) if "index" in each
+        vnode_and_index(event.header, each)
+        for each in log_format.effects_in(event.fields)
+        if "index" in each
     ]
 
 

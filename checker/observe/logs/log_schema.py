@@ -1,14 +1,7 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
 from malachi_model.checker.model.calls import json_schemas
-from malachi_model.checker.model.calls.json_schemas import (
-    COUNT,
-    WHOLE,
-    WORD,
-    Schema,
-    array,
-    open_record,
-)
+from malachi_model.checker.model.calls.json_schemas import COUNT, WORD, Schema, array, open_record
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import NOUNS
 from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS, KINDS, MODES
@@ -34,7 +27,7 @@ HEADER = open_record(
         "The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}
     ),
     vnodes=json_schemas.with_description(
-        "Each vnode with its token.", array(json_schemas.fixed_array(WORD, WHOLE))
+        "Each vnode with its token.", array(json_schemas.fixed_array(WORD, json_schemas.WHOLE))
     ),
     segment_max_bytes=COUNT,
     placement={"enum": ["phash2", "own"]},
@@ -48,9 +41,10 @@ EFFECT = open_record(
 )
 RECORD = json_schemas.any_of(
     open_record(
-        {"key": json_schemas.or_null(WORD), "value": WORD}, offset=json_schemas.or_null(WHOLE)
+        {"key": json_schemas.or_null(WORD), "value": WORD},
+        offset=json_schemas.or_null(json_schemas.WHOLE),
     ),
-    open_record({"hash": COUNT, "size": COUNT}, offset=json_schemas.or_null(WHOLE)),
+    open_record({"hash": COUNT, "size": COUNT}, offset=json_schemas.or_null(json_schemas.WHOLE)),
 )
 
 

@@ -14,11 +14,7 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, run_in_parallel, say, write_json
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.traceability import necessity
-from malachi_model.checker.tools.traceability.necessity import (
-    PAGE,
-    entry_problems,
-    required_invariants,
-)
+from malachi_model.checker.tools.traceability.necessity import PAGE, required_invariants
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
 PROVED = "the prover alone asks it, of every integer and in no world that is searched"
@@ -118,7 +114,10 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
     came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.law)
     by_law = {one.entry.law: one for one in came.values()}
     rows = [NecessityRow(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
-    wrong = [*(each for row in rows for each in row.problems), *(() if names else entry_problems())]
+    wrong = [
+        *(each for row in rows for each in row.problems),
+        *(() if names else necessity.entry_problems()),
+    ]
     if form == "json":
         only = {"only": [row.as_json() for row in rows], "apart": [asdict(one) for one in standing]}
         write_json("defects", {"defects": [], "survivors": [], "unsearched": unsearched, **only})
