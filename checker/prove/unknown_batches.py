@@ -18,7 +18,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.solving import Clause
 from malachi_model.checker.prove.stand_ins import AnyRun, Blob, symbolic_len, symbolic_lengths
-from malachi_model.checker.search.model import Limit, Model, Parts, Step
+from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD
@@ -216,7 +216,7 @@ def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
         model,
         initial={name: _with_threshold(value, threshold) for name, value in model.initial.items()},
         steps=tuple(_step_with_batches(step, batches) for step in model.steps),
-        limits=tuple(_limit_with_batches(limit, batches) for limit in model.limits),
+        limits=tuple(replace(it, is_hit=_rebind(it.is_hit, batches)) for it in model.limits),
     )
 
 
@@ -264,10 +264,6 @@ def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
                     f"a symbolic batch ending at {behind} cannot be split at {edge}"
                 )
     return cut(log, edge)
-
-
-def _limit_with_batches(limit: Limit, batches: Batches) -> Limit:
-    return replace(limit, is_hit=_rebind(limit.is_hit, batches))
 
 
 def _rebind(function: Function, batches: Batches) -> Function:

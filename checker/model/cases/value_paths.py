@@ -171,7 +171,4 @@ def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
 
 def term_at(term: Term, path: str) -> tuple[bool, Term]:
     """Return whether a path exists in a JSON value, and the value at that path."""
-    for name, each in walk_paths(term):
-        if name == path:
-            return True, each
-    return False, None
+    return next(((True, each) for name, each in walk_paths(term) if name == path), (False, None))

@@ -11,7 +11,6 @@ from malachi_model.checker.model.scopes.naming import is_fixed_script
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.laws import harm
@@ -53,15 +52,10 @@ def witness_defects(law: str) -> Iterator[Defect]:
         yield replace(fault, steps=len(trace.moves))
 
 
-def model_for_harm(defect: Defect, scope: str) -> Model:
-    """Return a scope's model with a defect in it, checking only the promises to clients."""
-    return judged_by(defect.put_into(scope), HARMS)
-
-
 def find_harm(defect: Defect) -> tuple[str, Trace] | None:
     """Return the first scope where a defect harms users, with the shortest trace; or None."""
     for scope in dict.fromkeys(_candidate_scopes(defect)):
-        report = search(model_for_harm(defect, scope))
+        report = search(judged_by(defect.put_into(scope), HARMS))
         if report.stopped_by is not None:
             raise KeyboardInterrupt
         if report.trace is not None:

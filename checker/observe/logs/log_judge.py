@@ -153,10 +153,8 @@ class EventLogJudge:
 
     def _has_entries(self, needed: Indexes) -> bool:
         """Return whether each vnode's log has been read up to the given index."""
-        for vnode, index in needed:
-            if index > (self._logs[vnode].index if vnode in self._logs else 0):
-                return False
-        return True
+        logs = self._logs
+        return all(index <= (logs[vnode].index if vnode in logs else 0) for vnode, index in needed)
 
     def _judge_queued(self, node: str, forced: int = 0) -> None:
         """Judge those queued calls of a node whose control plane log entries have now been read.

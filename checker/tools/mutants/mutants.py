@@ -84,13 +84,9 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
     """Choose `count` mutants (None: all) by a hash of seed and name, which is stable over edits."""
-    ranked = sorted(mutants, key=lambda mutant: _sample_rank(mutant, seed))
+    ranked = sorted(mutants, key=lambda it: hashlib.sha256(f"{seed} {it.name}".encode()).digest())
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
-
-
-def _sample_rank(mutant: Mutant, seed: int) -> bytes:
-    return hashlib.sha256(f"{seed} {mutant.name}".encode()).digest()
 
 
 def _module_mutants(page: Module) -> Iterator[Mutant]:
