@@ -59,7 +59,7 @@ def describe_answer(it: answers.Answer) -> str:  # noqa: C901, PLR0911 - a case 
             return "a segment that is neither due nor failing is closed to producers"
         case answers.Retry():
             return "a batch goes back to the sealed segment that has just refused one"
-    return f"a client gets {it}"  # the answer of a new promise
+    return f"a client gets {it}"  # type: ignore[unreachable]  # the answer of a new promise
 
 
 def _describe_reading(it: answers.Consumed) -> str:

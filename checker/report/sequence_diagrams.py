@@ -109,7 +109,7 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
 def escape_mermaid(text: str) -> str:
     """Escape the characters and keywords in a string that Mermaid would interpret."""
     plain = text.replace("#", "#35;").replace(";", "#59;").replace("#35#59;", "#35;")
-    plain = plain.replace("-end", "-#101;nd")  # quotes would tear a name such as stale-end
+    plain = plain.replace("-end", "-e#110;d")  # quotes would tear a name such as stale-end
     return END.sub(lambda word: f'"{word[0]}"', " ".join(plain.split()))
 
 
