@@ -185,7 +185,9 @@ def apply_and_claim(
 
     Return the new `Lifetime` of the segment that the command concerns, and the reply.
     """
-    if not isinstance(command, RegisterSegment):
+    is_active = log.segment is not None and log.segment.length is None
+    is_always_safe = isinstance(command, DeleteSegment) and is_active  # it has to be refused
+    if not (isinstance(command, RegisterSegment) or is_always_safe):
         part, *given = precondition_of(command)
         scene.assume(part, log.target, *given)
     after, reply = scene.rules.command(log.view, command)

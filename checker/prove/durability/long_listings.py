@@ -54,12 +54,13 @@ def commands_land(scene: Scene) -> None:
     """Check that commands about the first and the last of many segments are abstract steps."""
     view, own = _long_log()
     first, new = own[0].range_id, _segment_id(RANGES, SEGMENTS)
-    for command in (
+    tried: tuple[commands.Command, ...] = (
         *(commands.RegisterSegment(first, new, BROKERS, at) for at in (ONE, SEGMENTS)),
         *map(commands.DeleteSegment, (own[0], own[1], own[-1])),
         commands.SplitRange(first),
         commands.MergeRanges(first, RangeId(TOPIC, RANGES + 1)),
-    ):
+    )
+    for command in tried:
         logs = (metadata_of(each, TOPIC) for each in (view, scene.rules.command(view, command)[0]))
         is_step = abstract_log.is_allowed_change(TOPIC, next(logs), next(logs), lambda *_: 0, True)
         scene.conclude(IS_A_STEP, is_step)
@@ -81,7 +82,9 @@ def ranges_are_kept_apart(scene: Scene) -> None:
     """Check that a frontend with a head in many ranges keeps its heads, and each range's mark."""
     (view, _), rules = _long_log(), scene.rules
     ids = [_segment_id(seq) for seq in range(RANGES)]
-    heads = Map({each.range_id: Head(each, ONE - 1, ONE, BROKERS) for each in ids})
+    heads: Map[RangeId, Head] = Map(
+        {each.range_id: Head(each, ONE - 1, ONE, BROKERS) for each in ids}
+    )
     front = Frontend(Options(BROKERS), view, heads=heads)
 
     def tell(held: View, command: commands.Command) -> Any:  # noqa: ANN401 - a view and a reply
