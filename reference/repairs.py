@@ -561,7 +561,8 @@ def heal_naming_the_old_set(
 ) -> Reply:
     """[REP-15] Send repairs. New replicas name the set that they replace.
 
-    Those for an active segment hold only while it is active, unless the same plan seals it.
+    Those for an active segment hold only while it is active, unless the same plan seals it. A plan
+    that seals was made for an active segment, so its move fails if the view has a seal already.
     """
     plan = tuple(commands)
     sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
@@ -572,7 +573,9 @@ def heal_naming_the_old_set(
         segment = _listed(front.view, command.segment_id)
         expected = () if segment is None else segment.replica_set
         is_active = segment is not None and segment.length is None
-        moves = WHILE_ACTIVE if is_active and command.segment_id not in sealed else _moves(segment)
+        is_late = segment is not None and not is_active and command.segment_id in sealed
+        is_unsealed = is_active and command.segment_id not in sealed
+        moves = WHILE_ACTIVE if is_late or is_unsealed else _moves(segment)
         return ReplaceSegmentReplicas(command.segment_id, command.replica_set, expected, moves)
 
     return heal(front, tuple(map(named, plan)), tell)

@@ -218,7 +218,7 @@ def a_move_names_what_its_sender_saw(
     sent: SetSegmentReplicas, seen: Placed, is_sealed_with_it: bool
 ) -> bool:
     """[REP-15] The old set, and the number of moves or that it is meant for an active segment."""
-    moves = WHILE_ACTIVE if seen.is_active and not is_sealed_with_it else seen.moves
+    moves = WHILE_ACTIVE if seen.is_active != is_sealed_with_it else seen.moves
     return _expected_by(sent) == (seen.replicas, moves)
 
 

@@ -407,3 +407,20 @@ def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
 
         assert spelled(counted) == [(each.timestamp, each.offset) for each in plain.records]
         assert counted.latch.end == plain.latch.end
+
+
+@pytest.mark.slow
+def test_a_failover_that_waited_for_its_write_back_undoes_no_later_move():
+    """[REP-15] Meanwhile another failover seals the segment, and healing replaces two replicas."""
+    steps = (
+        "1: f1 produces a0 at once",
+        "2: f1 produces b0 at once, but it misses b2 and it misses b3",
+        "3: the copies at b3 are damaged",
+        *("4: f1 fails over", "4: goes on", "4: goes on"),
+        "5: f2 fails over at once",
+        "6: f1 replaces b1 by b4 in r0.s0 at once",
+        "7: f1 replaces b2 by b5 in r0.s0 at once",
+    )
+    scope = f"run-repaired:brokers=5,replicas=3,messages=apart,steps={'; '.join(steps)}"
+
+    assert run(["check", scope]) == Exit.OK

@@ -29,7 +29,6 @@ COVERED = (
 )
 ASSUMPTIONS = (
     "disks keep records and fences, brokers answer truthfully, and nobody moves a replica by hand",
-    "a failover's plan is sent on a view that still lists its segment as active",
     "a frontend installs its reads in the order in which they began, with its later commands",
     "a frontend treats its ranges, the commands of its journal and the records of a page alike",
 )

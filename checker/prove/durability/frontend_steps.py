@@ -366,15 +366,15 @@ def reshape_is_sent(scene: Scene) -> None:
 def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     """Prove the step in which a frontend sends the commands that a coordinator has planned.
 
-    A move was planned on the segment as that frontend's view still lists it.
+    Healing's move was planned on the segment as that frontend's view still lists it.
     """
     view = scene.view("view")
     caller, listed = AnyFrontend(scene, view), [*metadata_of(view, TOPIC).segments.items()]
     if not listed:
         raise ExcludedError("the view lists no segment for the coordinator to plan for")
     segment_id, segment = scene.pick("it is about", *listed)
-    if kinds == coordinator_steps.PLANS[2] and segment.length is not None:
-        raise ExcludedError("a failover is planned for an active segment")
+    if SealSegment in kinds:  # it was planned for the active segment, which had never moved
+        segment = scene.segment("planned", RANGE, is_active=True)
     move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
     seal = control_steps.any_seal(segment_id)
     plan = tuple(each for each in (seal, move) if type(each) in kinds)
