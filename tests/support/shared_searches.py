@@ -1,6 +1,7 @@
 """Searches that several test files need. Each runs once in a run of the tests."""
 
 from contextlib import contextmanager
+from dataclasses import replace
 from unittest.mock import patch
 
 from malachi_model.checker.model.defects.defects import DEFECTS
@@ -12,7 +13,12 @@ from tests.support.sharing import shared
 
 BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
 
-shortest_run = shared(todays_runs.find_harmful_run)
+
+@shared
+def shortest_run(scope):
+    """Return a script's shortest harmful run, without the model, which cannot be pickled."""
+    found = todays_runs.find_harmful_run(scope)
+    return found and replace(found, model=None)
 
 
 @shared

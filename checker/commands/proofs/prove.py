@@ -386,7 +386,7 @@ def prove(
     protocol, fails, and names the holes.
 
     Otherwise it proves each INVARIANT, or all of them, in the mode authoritative. A proof takes
-    about a minute on two cores, and is cached until the code changes.
+    about 60 seconds on two cores, and is cached until the code changes.
 
     If a step can break an invariant, you see a state in which it does. An invariant is reported as
     unknown if the solver cannot decide it, or if its proof assumes another that is not proved.
