@@ -18,7 +18,7 @@ from typing import Literal, NamedTuple, NoReturn, Protocol, cast
 
 from malachi_model.checker.support.formulas import Formula
 
-_CACHE_IGNORES = ("currentframe", "walk_stack")  # they tell which module formats a number
+_CACHE_IGNORES = ("_is_asked_by_the_reference",)  # it tells which module formats a number
 _CALLERS = ("malachi_model.reference.", "malachi_model.checker.")
 
 Parts = tuple[tuple[str, int], ...]

@@ -15,9 +15,9 @@ BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
 
 
 @shared
-def shortest_run(scope):
+def shortest_run(scope, **options):
     """Return a script's shortest harmful run, without the model, which cannot be pickled."""
-    found = todays_runs.find_harmful_run(scope)
+    found = todays_runs.find_harmful_run(scope, **options)
     return found and replace(found, model=None)
 
 

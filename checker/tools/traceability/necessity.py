@@ -234,6 +234,15 @@ class NegatedInvariant:
                 return search(replace(bare, progress=(never,)))
 
 
+MET_IN_DEEP = {
+    "an_active_segment_keeps_its_replicas": "open-replicated-repaired",
+    "a_refused_producer_tries_the_next_segment_first": "open-sized-repaired",
+    "an_unconfirmed_end_is_not_hidden_behind_an_empty_page": "open-pair-repaired",
+    "a_commit_that_would_move_its_group_back_is_refused": "open-operated-repaired",
+}
+"""The invariants whose precondition no default scope meets, each with a deep scope that does."""
+
+
 def invariants_to_negate() -> Iterator[NegatedInvariant]:
     """Yield each invariant of the default check, with the scope in which to test its negation.
 
@@ -254,6 +263,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
                 known is None or recorded_states(scope) < recorded_states(known)
             ):
                 found[law.name] = scope
+    found |= {law: it for law, name in MET_IN_DEEP.items() if (it := scope_named(name))}
     for scope in sorted(SCOPES, key=recorded_states, reverse=True):
         counts = recorded_counts().get(scope.name, {}) if scope.level is Level.QUICK else {}
         found |= {law: scope for law in OF_REPAIRS if law in counts and counts[law].met != "0"}

@@ -208,7 +208,7 @@ def test_the_report_counts_the_breaches_of_each_hole(capsys):
     validator("check").validate(report)
     (scope,) = report["scopes"]
     recorded = recorded_counts()["open-single"]
-    holes = ("missing-copy", "unanswered-removal")
+    holes = ("late-move", "missing-copy", "unanswered-removal")
     assert scope["holes"] == {each: int(recorded[f"hole {each}"].judged) for each in holes}
 
 

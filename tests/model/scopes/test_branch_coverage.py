@@ -32,10 +32,11 @@ RUNS = 300
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),
+    ((), ("produce", "reshape", "create_again", "refresh_view"), set()),
     (REPAIRS, ("produce", "sweep_and_fence", "replace_replica"), {"followers"}),
 )
 """Few seeds draw these acts and faults together. They lead to an unrecovered ancestor, to a split
-of a head without replicas, and to the order to delete a copy that never was."""
+of a head without replicas or entry, and to the order to delete a copy that never was."""
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
 """The audit's own act, the messages of today's callers, and a step that a script has wrong."""
 WITHIN_A_STEP = {
