@@ -255,7 +255,9 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(
     ]
     assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
     for name in (f"{manual.page_name(each)}.html" for each in manual.manual_files(ROOT)):
-        assert parsed(whole / name).tags["img"] == parsed(of_checkout / name).tags["img"], name
+        one, other = (parsed(each / name).tags["img"] for each in (whole, of_checkout))
+        # Sphinx numbers a picture whose file name another one has, so `src` may differ.
+        assert [it | {"src": ""} for it in one] == [it | {"src": ""} for it in other], name
     assert "only in a checkout)" not in parsed(whole / "docs" / "index.html").words
 
 
