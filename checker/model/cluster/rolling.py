@@ -124,6 +124,8 @@ def sweep_again(cluster: Cluster) -> None:
     listed, unswept = vnodes.merged(cluster.control).segments, cluster.callers.unswept
     own = {each for each in unswept if each[0] == cluster.name}
     cluster.set_callers(unswept=unswept - own)
+    if own and not all(_can_fence(cluster, each) for each in cluster.front.rolling.values()):
+        refresh_quietly(cluster)  # only that ends an earlier roll whose primary has failed
     old = [(each, listed[each]) for _, each in sorted(own) if each in listed]
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
     send_fences(cluster)

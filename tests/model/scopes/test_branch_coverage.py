@@ -32,7 +32,7 @@ RUNS = 300
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),
-    ((), ("produce", "reshape", "create_again", "refresh_view"), set()),
+    ((), ("refresh", "produce", "reshape", "move_topic"), {"vnodes"}),
     (REPAIRS, ("produce", "sweep_and_fence", "replace_replica"), {"followers"}),
 )
 """Few seeds draw these acts and faults together. They lead to an unrecovered ancestor, to a split
