@@ -181,12 +181,18 @@ def put_cache_by_topic(
     view: View,
     unreachable: Iterable[VnodeId] = (),
 ) -> Frontend:
-    """[REP-3] Install a view, and keep each topic whose vnode did not answer, even a new vnode."""
-    unread = tuple(unreachable)
+    """[REP-3] Install a view, and keep each topic whose vnode did not answer, even a new vnode.
+
+    What is kept of a silent vnode leaves out the topics that have moved away from it.
+    """
+    unread, kept = tuple(unreachable), front.view
     for topic in sorted(vnodes.merged(front.view).topics) if unread else ():
         if vnodes.route(view, topic) in unread:
             view = with_topic(view, front.view, topic)
-    return put_cache(front, view, unread)
+        if vnodes.route(view, topic) != vnodes.route(kept, topic):
+            empty = Map(dict.fromkeys(kept.vnodes, vnodes.NOTHING))
+            kept = with_topic(kept, replace(kept, vnodes=empty), topic)
+    return put_cache(front if kept is front.view else replace(front, view=kept), view, unread)
 
 
 # Produces: where the next segment begins

@@ -21,6 +21,10 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
         "the_journal_takes_what_changed_the_view",
         "what_the_read_can_take_survives_the_refresh",
     ),
+    "keep-topics": (
+        "a_refresh_with_nothing_to_replay_holds_what_it_read",
+        "an_unread_vnode_keeps_what_was_held",
+    ),
     "open-at-edge": (
         "a_plan_raises_the_counter_by_its_batch",
         "a_range_stays_writable_while_it_owes_a_roll",

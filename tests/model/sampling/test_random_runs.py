@@ -116,6 +116,15 @@ def test_a_damaged_primary_s_empty_answer_is_believed_only_without_the_repair():
     assert searched(steps, ALL - {"any-replica"}, **cluster).but_for == ("missing-copy",)
 
 
+def test_a_silent_vnode_hides_no_topic_that_has_moved_away():
+    """[REP-3] Its old copy of the topic would come last when the vnodes are merged."""
+    steps = ("1: t moves to a new first vnode", "2: f2 binds t to zones")
+
+    report = searched((*steps, "3: f1 refreshes at once, but v2 does not answer", "4: f1 is asked"))
+
+    assert (report.verdict, report.but_for) == ("holds", ())
+
+
 FOUND = {
     "a sealed topic is read": ("1: f1 produces a0 at once; 2: f1 seals t", {}),
     "a sealed topic's head takes a batch": ("1: f1 produces a0; 2: f1 seals t; 1: goes on", {}),
@@ -174,6 +183,14 @@ FOUND = {
             " 7: f1 finds what is more than 0 records at once"
         ),
         {},
+    ),
+    "an older roll at a damaged primary delays the next only until a refresh": (
+        (
+            "1: f1 produces a0 at once; 2: f2 rolls at once, but seal_segment gets no answer;"
+            " 3: f1 refreshes at once; 4: the copies at b1 are damaged; 5: f1 produces b0 at once;"
+            " 6: f2 sweeps"
+        ),
+        {"brokers": 4, "replicas": 3, "leaders": "alternating"},
     ),
 }
 """Runs in which the model or an invariant was wrong."""
