@@ -108,15 +108,6 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
 
     `pages` holds the words for the size of the consumers' pages, such as ` in pages of 16`.
     """
-    lines = [*_service_lines(now, pages)]
-    yield from lines
-    if now.is_wide:  # segments that opened before the audit are older, and its records are not
-        age = (lines.count("things settle") - 1) * now.setup.window
-        yield f"{now.setup.frontends[0]} finds what is older than {age}"
-
-
-def _service_lines(now: Situation, pages: str) -> Lines:
-    """Yield the audit's lines that recover, read, write, and try retention by size."""
     names, listed = now.setup.frontends, now.listed
     first, last = names[0], names[-1]
     topics = sorted({TOPIC, *now.topics})
@@ -157,7 +148,7 @@ def _service_lines(now: Situation, pages: str) -> Lines:
 def _retention_queries(now: Situation) -> Lines:
     """Yield the lines that try limits just around the final sizes of the two largest ranges.
 
-    They remove nothing, and show a size that is listed or added up wrongly.
+    A limit by age follows. They remove nothing, and show a wrong size or date of a segment.
     """
     totals = Counter({each: len(now.setup.frontends) for each, _ in now.active})  # of the audit
     for each, one in (*now.sealed, *now.heads):
@@ -167,6 +158,7 @@ def _retention_queries(now: Situation) -> Lines:
     limits = {total + more for total in sorted(totals.values())[-2:] for more in (0, 1)}
     first = now.setup.frontends[0]
     yield from (f"{first} finds what is more than {each} records" for each in sorted(limits))
+    yield f"{first} finds what is older than {now.setup.window}"
 
 
 def _key_in(now: Situation, block: Range) -> str:

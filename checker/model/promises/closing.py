@@ -4,24 +4,39 @@ from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import BACKLOG, excuse_pending, on_disturbed
 from malachi_model.checker.model.promises.facts import size_of
 from malachi_model.checker.model.promises.observation import Observation
+from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.spec.answers import Closure, Retained
 from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
 
 
 def on_sent(observer: Observation, fact: facts.Sent) -> None:
-    """[ROL-11] Add up the bytes sent to a segment, and expect a seal once it is full."""
-    sent = observer.exposure.sent
-    size = sent.get(fact.segment_id, 0) + size_of(fact.records)
-    observer.expose(observer.name, sent=sent.set(fact.segment_id, size))
-    if size >= observer.configuration.options.segment_max_bytes:
-        require_seal(observer, fact.segment_id)
+    """[ROL-11] Add up the bytes sent to a segment, and expect a seal once it is full.
+
+    [ROL-13] The seal is only allowed, and not required, if the frontend may still owe the roll of
+    an earlier segment of the range.
+    """
+    history, told, segment_id = observer.history, observer.exposure, fact.segment_id
+    size = told.sent.get(segment_id, 0) + size_of(fact.records)
+    observer.expose(observer.name, sent=told.sent.set(segment_id, size))
+    if size < observer.configuration.options.segment_max_bytes:
+        return
+    observer.expose(observer.name, owed=told.owed | {segment_id})
+    if not any(each.range_id == segment_id.range_id and each < segment_id for each in told.owed):
+        require_seal(observer, segment_id)
+    elif segment_id not in history.closed_by:
+        closed_by = history.closed_by.set(segment_id, None)
+        observer.update(closed_by=closed_by, forgotten=history.forgotten | {segment_id})
 
 
 def on_swept(observer: Observation, fact: facts.Swept) -> None:
     """Require a seal for each segment of the topic that a roll by age must close."""
-    for segment_id, opened_at in observer.history.opened_at.items():
-        if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
-            require_seal(observer, segment_id)
+    opened = observer.history.opened_at
+    old = {it for it in opened if it.range_id.topic == fact.topic and opened[it] <= fact.opened_by}
+    for segment_id in old:
+        require_seal(observer, segment_id)
+    if observer.configuration.options.segment_max_bytes < DEFAULT_SEGMENT_MAX_BYTES:
+        heads = {each.range_id: each for each in sorted(opened)}.values()
+        observer.expose(observer.name, owed=observer.exposure.owed | old.intersection(heads))
 
 
 def on_fence_sent(observer: Observation, fact: facts.FenceSent) -> None:
@@ -54,6 +69,8 @@ def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
         on_disturbed(observer, facts.Disturbed())
     closing = history.closing - own if fact.is_recorded else history.closing
     observer.update(fencing=history.fencing - own, closing=closing)
+    if fact.is_recorded and not observer.has_failed and fact.segment_id in observer.exposure.owed:
+        observer.expose(observer.name, owed=observer.exposure.owed - {fact.segment_id})
 
 
 def require_seal(observer: Observation, segment_id: SegmentId) -> None:

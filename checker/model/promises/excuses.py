@@ -91,7 +91,7 @@ MUTE_PRIMARY = Excuse(
 )
 BACKLOG = Excuse(
     "backlog",
-    "a fence or a removal is under way or met a fault, or a restart lost an owed roll",
+    "a fence or a removal is under way or met a fault, or a restart or ROL-13 lost a roll",
     "retention removes all that is over its limit",
     "the cluster has settled; for a lost roll, after the next roll by age",
     _retention_may_lag,
@@ -154,4 +154,4 @@ def on_service_due(observer: Observation, fact: facts.ServiceDue) -> None:
     for name in observer.exposures:
         observer.expose(name, due=history.promised, listed=frozenset(), ends=fact.ranges)
         observer.expose(name, old_ends=frozenset(), unconfirmed=frozenset(), is_behind=False)
-        observer.expose(name, versions=history.confirmed)
+        observer.expose(name, versions=history.confirmed, owed=frozenset())

@@ -83,6 +83,11 @@ class Exposure:
     """For each keyspace, policy and group position, the oldest version that lookups may return."""
     sent: Map[SegmentId, int] = Map()
     """The bytes that the frontend has sent to each segment, if segments roll by size."""
+    owed: frozenset[SegmentId] = frozenset()
+    """The segments that the frontend has filled or swept, and whose fence it has not recorded.
+
+    They are kept only if segments roll by size.
+    """
     is_behind: bool = False
     """Whether others have changed segments or ranges since the frontend's last refresh."""
     reads: Map[int, Reading] = Map()
@@ -137,7 +142,7 @@ class History:
     The deadline is None until the cluster has settled.
     """
     forgotten: frozenset[SegmentId] = frozenset()
-    """The segments whose pending fence may have been lost when a frontend restarted.
+    """The segments whose roll was perhaps lost by a restart or by ROL-13, or whose id is reused.
 
     They need not be sealed until there is a new reason to roll them.
     """

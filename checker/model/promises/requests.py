@@ -146,9 +146,15 @@ def known_policies(observer: Observation, topic: TopicName) -> tuple[Hashable, .
 def on_opened(observer: Observation, fact: facts.Opened) -> None:
     """Record when a segment was opened, and give its replicas to the invariants.
 
-    They are not checked while the frontend may not have heard of a new policy.
+    They are not checked while the frontend may not have heard of a new policy. If the segment's id
+    was used before, the earlier segment's deadline and bytes no longer count.
     """
     topic = fact.segment_id.range_id.topic
+    if fact.segment_id in observer.history.closed_by:
+        observer.update(forgotten=observer.history.forgotten | {fact.segment_id})
+    for name, told in observer.exposures.items():
+        if fact.segment_id in told.sent:
+            observer.expose(name, sent=told.sent.delete(fact.segment_id))
     observer.update(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
     if fact.replica_set is not None and len(known_policies(observer, topic)) == 1:
         spread = Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))

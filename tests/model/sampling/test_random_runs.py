@@ -192,6 +192,13 @@ FOUND = {
         ),
         {"brokers": 4, "replicas": 3, "leaders": "alternating"},
     ),
+    "a segment fills up while its frontend still owes an older roll": (
+        (
+            "1: f1 produces a0 at once; 2: f1 sweeps; 3: f2 rolls at once;"
+            " 4: f1 binds t to zones; 5: f1 produces b0 c0 at once"
+        ),
+        {"roll_at": 2},
+    ),
 }
 """Runs in which the model or an invariant was wrong."""
 
@@ -204,6 +211,13 @@ def test_a_run_that_was_blamed_wrongly_holds(name):
     report = searched(steps.split("; "), **cluster)
 
     assert (report.verdict, report.but_for) == ("holds", ())
+
+
+def test_a_deleted_topic_s_deadlines_do_not_bind_the_next_topic_with_its_segment_ids():
+    steps = ("1: f2 splits r0 at once", "2: f2 produces a0 b3 at once")
+    again = ("3: f2 merges r1 and r2 at once", "4: f2 deletes t and creates it again at once")
+
+    assert searched((*steps, *again, "5: f1 splits r0"), frozenset()).verdict == "holds"
 
 
 def test_a_step_without_its_message_says_so():
