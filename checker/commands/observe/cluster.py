@@ -564,7 +564,11 @@ def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -
     if run.departure is None:
         assert harm is not None, "a failure without a mismatch has harm"
         name, (case, broken) = f"holes/{harm.kind}", case_of_hole(run, harm)
-        content = {"finding": broken and broken.finding, "remedies": remedies_for(run, harm)}
+        finding = broken and broken.finding
+        of_holes = {name for each in CAUSES if each.name in harm.holes for name in each.variants}
+        if finding and of_holes and finding.partition(" ")[0] not in of_holes:
+            finding = None  # it explains an earlier breach of the case, and not this harm
+        content = {"finding": finding, "remedies": remedies_for(run, harm)}
         content["law"] = broken and broken.law
     if asked.out is None:
         return content

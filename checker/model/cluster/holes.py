@@ -249,6 +249,16 @@ def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
     return any(each in vnodes.merged(cluster.control).topics for each in lost)
 
 
+@detects("unread-vnode", "keep-topics")
+def moved_topic_is_kept(it: Installed, _cluster: Cluster) -> bool:
+    """Return whether a refresh kept a silent vnode's copy of a topic that has moved away."""
+    return any(
+        vnodes.route(it.view, topic) != vnode
+        for vnode in it.unread
+        for topic in it.view.vnodes[vnode].topics
+    )
+
+
 # Counters and heads
 
 
@@ -298,6 +308,15 @@ def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
         if old.replica_set != head.replica_set
         and (listed := _listed_segment(cluster.control, head.id))
     )
+
+
+@detects("moved-head", "fetch-topic")
+def head_is_moved_in_the_view(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a move gave other replicas to a segment that its sender lists as active."""
+    if not isinstance(it.command, commands.SetSegmentReplicas) or it.came == it.held:
+        return False
+    listed = _listed_segment(it.came, it.command.segment_id)
+    return listed is not None and listed.length is None
 
 
 # Reads

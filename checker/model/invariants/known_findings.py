@@ -16,7 +16,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.invariants.projection import listing_in, range_entry
 from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.subjects import Subject, effects_of
-from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.reference.vnodes import View, merged, metadata_of
 from malachi_model.spec.laws.producing import acknowledged_records_lie_below_the_edge
 from malachi_model.spec.replies import Eof, Records
 from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, is_sealed_in
@@ -311,9 +311,18 @@ def explain_dropped_commit(it: Subject) -> Found:
 
 
 def explain_short_page(it: Subject) -> Found:
-    """Return the finding F14 if a page ends early because a store has deleted an expired copy."""
+    """Return why a page ends early: F14 at an expired copy, F42 at an old counter, else None."""
     empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
-    return "F14" if any(each.asked[1] in it.before.gone for each in empty) else None
+    if any(each.asked[1] in it.before.gone for each in empty):
+        return "F14"
+    return "F42" if it.after.marks and _is_end_unknown(it, it.range_id) else None
+
+
+def explain_unknown_topic(it: Subject) -> Found:
+    """Return F67 if the view has a topic only at a vnode that it has moved away from, else None."""
+    view, topic = it.event.before.view, it["topic"]
+    is_routed = topic in metadata_of(view, topic).topics
+    return "F67" if topic in merged(view).topics and not is_routed else None
 
 
 OF_REGISTRATIONS: tuple[tuple[str, ...], tuple[Need, ...]] = ("F6", "F7"), ("control", "copies")
@@ -331,6 +340,7 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_page_with_room_has_read_to_the_known_end": Recogniser(explain_short_page),
     "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(explain_unreported_loss),
     "a_page_lists_every_loss_that_it_passed": Recogniser(explain_unreported_loss),
+    "a_topic_is_unknown_only_where_the_view_lists_none": Recogniser(explain_unknown_topic),
     "a_group_resumes_where_it_committed": Recogniser(explain_dropped_commit),
     "a_consumer_stands_within_the_log": Recogniser(explain_lost_delivery),
     "a_delivered_record_lies_below_the_edge": Recogniser(explain_lost_delivery),

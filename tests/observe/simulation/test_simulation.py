@@ -251,14 +251,30 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
             f"f1 produces a0; {HELD}; f1 tries to move r0.s0 to b3 b4 b2",
             *("the_next_batch_goes_to_the_replicas_on_record", "", "partial-view"),
         ),
+        (
+            (
+                "f1 produces a0; f2 refreshes; f1 rolls; f1 produces b0; f1 rolls; "
+                "f2 refreshes its view; a new consumer reads through f2"
+            ),
+            *("a_page_with_room_has_read_to_the_known_end", "F42", "stale-end"),
+        ),
     ],
-    ids=["F78", "F79", "F14", "by the hole of its step"],
+    ids=["F78", "F79", "F14", "by the hole of its step", "F42"],
 )
 def test_a_broken_invariant_is_attributed_to_its_hole(lines, invariant, finding, hole):
     found = next(violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"]))
 
     assert (found.invariant, hole in found.holes) == (invariant, True)
     assert "".join(re.findall(r"F\d+", found.text)) == finding
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "hole"), [(1009, "moved-head"), (1122, "unread-vnode")])
+def test_a_rare_breach_belongs_to_its_hole_and_to_no_finding_of_another(seed, hole, capsys):
+    _, report = reported(capsys, "--seed", seed)
+
+    (found,) = (each for each in report["holes"] if hole in each["holes"])
+    assert (found["finding"] or "F67").startswith("F67")
 
 
 @pytest.mark.parametrize(
