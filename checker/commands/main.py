@@ -18,7 +18,7 @@ STRIPS_DOCSTRINGS = 2
 
 
 def print_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
-    """Print the installed version, or `(not installed)` when running from plain source."""
+    """If `is_asked`, print the installed version, or `(not installed)`, and exit."""
     if not is_asked or context.resilient_parsing:
         return
     from importlib.metadata import PackageNotFoundError, version  # noqa: PLC0415 - slow, and rare
@@ -32,7 +32,7 @@ def print_version(context: click.Context, _option: click.Parameter, is_asked: bo
 
 
 def print_all_commands(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
-    """Print the help with every command."""
+    """If `is_asked`, print the help with every command, and exit."""
     if is_asked and not context.resilient_parsing:
         context.meta[ALL_COMMANDS] = True
         click.echo(context.get_help())

@@ -1,4 +1,4 @@
-"""Conformance tests: compares a broker in any language with the reference, over a wire protocol.
+"""Conformance tests: compares a frontend in any language with the reference, over a wire protocol.
 
 A run goes through these modules in turn.
 

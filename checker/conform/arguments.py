@@ -11,7 +11,7 @@ from malachi_model.spec.commands import Command
 
 Drawn = dict[str, Any]
 Draw = Callable[[Walker, str], Any]
-"""A function that picks random arguments for a call of the named broker: one, or all."""
+"""A function that picks random arguments for a call of the named frontend: one, or all."""
 
 
 def draw_brokers(walker: Walker, _broker: str) -> tuple[vocabulary.Broker, ...]:

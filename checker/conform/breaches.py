@@ -28,7 +28,7 @@ class MismatchContext(NamedTuple):
     before: Frontend
     args: Arguments
     reply: object
-    """The broker's reply, if the reply was right and only the state is wrong."""
+    """The frontend's reply, if the reply was right and only the state is wrong."""
     place: str
     """The path of the first field that differs, such as `state.heads`."""
     due: Any
@@ -119,7 +119,7 @@ def _seal_clauses(it: MismatchContext) -> Clauses:
         yield "ROL-6"
 
 
-def _forget_clauses(it: MismatchContext) -> Clauses:
+def _clauses_for_forget_sealed(it: MismatchContext) -> Clauses:
     """Yield ROL-7 if `forget_sealed` names a segment that is neither the head nor being rolled."""
     range_id, segment_id = it.args["range"], it.args["segment"]
     head, roll = it.before.heads.get(range_id), it.before.rolling.get(range_id)
@@ -151,7 +151,7 @@ def _stale_head_clauses(it: MismatchContext) -> Clauses:
         yield "RFR-16"
 
 
-def _replay_clauses(it: MismatchContext) -> Clauses:
+def _clauses_for_replay_journal(it: MismatchContext) -> Clauses:
     """Yield RFR-9 if the frontend stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
@@ -237,11 +237,11 @@ BY_CALL: Mapping[str, Callable[[MismatchContext], Clauses]] = {
     **dict.fromkeys(("record_fence", "record_seal"), _seal_clauses),
     **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_clauses),
     "adopt_offsets": _adopt_clauses,
-    "forget_sealed": _forget_clauses,
+    "forget_sealed": _clauses_for_forget_sealed,
     "forget_fence": lambda _: iter(["ROL-22"]),
     "active_roll": _active_roll_clauses,
     "request_rolls": _request_rolls_clauses,
     "drop_stale_active_segments": _stale_head_clauses,
-    "replay_journal": _replay_clauses,
+    "replay_journal": _clauses_for_replay_journal,
     "seed_unrecovered_range": _unrecovered_clauses,
 }

@@ -86,7 +86,7 @@ class InProcess:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Pass a message to the adapter. If it raises, report that the adapter exited."""
+        """Return the adapter's reply; raise ChannelError on a crash, no reply or a bad request."""
         asked = 0
 
         def ask(effect: Message) -> Message:

@@ -1,7 +1,7 @@
 """Removes from scenarios the inputs that no real caller or control plane produces.
 
-The tests with such inputs form the profile `defensive`. A careful broker refuses these inputs. A
-broker that accepts them harms no client, so an adapter may opt out.
+The tests with such inputs form the profile `defensive`. A careful frontend refuses these inputs. A
+frontend that accepts them harms no client, so an adapter may opt out.
 """
 
 from dataclasses import replace

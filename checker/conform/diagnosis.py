@@ -1,9 +1,9 @@
-"""Uses the shipped defective brokers to find one defect that explains several failures.
+"""Uses the shipped defective frontends to find one defect that explains several failures.
 
-A defective broker is the reference with one seeded defect. One defect shows in many calls and
-breaks many clauses. So each failing run is replayed against the defective brokers: if one sends the
-same wrong message there, it has the same defect. The module also finds the scenario that catches
-each defective broker.
+A defective frontend is the reference with one seeded defect. One defect shows in many calls and
+breaks many clauses. So each failing run is replayed against the defective frontends: if one sends
+the same wrong message there, it has the same defect. The module also finds the scenario that
+catches each defective frontend.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,7 +23,7 @@ from malachi_model.checker.conform.suite_run import Bench
 MOST = 40
 """The maximum number of failure causes for which a common defect is searched.
 
-If a broker fails in more ways, one defect is unlikely to explain them.
+If a frontend fails in more ways, one defect is unlikely to explain them.
 """
 
 
@@ -75,7 +75,7 @@ def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[Caus
 
 @dataclass(frozen=True, slots=True)
 class CatchingScenario:
-    """The scenario that detects a broker's seeded defect, and the conformance level it needs."""
+    """The scenario that detects a frontend's seeded defect, and the conformance level it needs."""
 
     level: Level
     scenario: str
@@ -100,9 +100,9 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
 
 
 def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
-    """Return whether a run detects a defective frontend's defect.
+    """Return whether a run detects the defect of a faulty frontend.
 
-    Usually that means that the run fails. If the broker only leaves a hole of the protocol open,
+    Usually that means that the run fails. If the frontend only leaves a hole of the protocol open,
     the run must report that hole as open.
     """
     if broker.hole:

@@ -6,9 +6,9 @@ once for each combination of values that it reads, so the record covers everythi
 of the scope can do.
 
 If the adapter can load states, each start state is loaded into it. If it can also fork (copy a
-broker), each state is loaded only once. Any other adapter is led to the start state by the shortest
-sequence of calls after `open`. Transitions that cannot be played are counted by reason, and never
-skipped silently.
+frontend), each state is loaded only once. Any other adapter is led to the start state by the
+shortest sequence of calls after `open`. Transitions that cannot be played are counted by reason,
+and never skipped silently.
 """
 
 import hashlib
@@ -139,7 +139,7 @@ def collect_calls(scope: str) -> ScopeCalls:
     policies: dict[PolicyName, TopicPolicy] = {}
 
     def note_event(event: Event) -> None:
-        """Record the call of an event, and the policies that it looked up."""
+        """Record an event's call, except `open` and `journal`, and the policies found."""
         if event.call not in UNLEARNT:
             found.setdefault(transition_of(event))
         for kind, asked, answer in event.effects:
@@ -228,7 +228,7 @@ class Exhaustive:
 
 
 def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
-    """Build the scenarios that test an adapter on every call of a scope in the given profiles."""
+    """Build scenarios for a scope's calls in the given profiles, and list the calls left out."""
     found = read_edge_cases() if scope == EDGES else collect_calls(scope)
     wanted = frozenset(profiles)
     left_out: list[LeftOut] = []
@@ -250,7 +250,7 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
 
 
 Ways = Mapping[Frontend, tuple[Transition, ...]]
-"""For each state, the shortest sequence of transitions to it from a newly opened broker."""
+"""For each state, the shortest sequence of transitions to it from a newly opened frontend."""
 
 
 def paths_from_open(found: ScopeCalls) -> Ways:

@@ -1,4 +1,4 @@
-"""Defective brokers: the reference with one seeded defect, or with a bug seen in production.
+"""Defective frontends: the reference with one seeded defect, or with a bug seen in production.
 
 They use the same defects as the model. If a defect is in a function that the harness calls, it
 replaces that function. If it is in the control plane, a store or a caller, the broker imitates it
@@ -67,9 +67,9 @@ class FaultyBroker:
     calls: Mapping[str, Run]
     """The defective implementations, by the name of the call that each replaces."""
     hole: str = ""
-    """The name of a finding, if this broker only lacks the fix for that finding.
+    """The name of a finding, if this frontend only lacks the fix for that finding.
 
-    Such a broker follows the documented protocol, so it passes every scenario.
+    Such a frontend follows the documented protocol, so it passes every scenario.
     """
     sentence: str = ""
     """A description of the defect."""
@@ -179,7 +179,7 @@ PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
     "end_without_fence": ("fences_to_send", seal_without_fence),
     "replay_journal": ("replay_journal", replay_with_defect),
 }
-"""For some defective functions, the broker call and the special wrapper that run them.
+"""For some defective functions, the frontend call and the special wrapper that run them.
 
 They need a wrapper because the function is not named like the call, or takes more arguments.
 """
@@ -305,7 +305,7 @@ SEEDED = (
     *("D44", "D45", "D46", "D46b", "D47", "D49", "D52", "D53", "D54", "D55", "D57", "D58", "D59"),
     *("D61", "D81"),
 )
-"""The names of the seeded defects for which a defective broker exists."""
+"""The names of the seeded defects for which a defective frontend exists."""
 PLAYED_AS = {"D05": "D119", "D08": "D121", "D46b": "roll_forgotten_with_its_fence"}
 """Maps a defect in a frontend's caller to an equivalent defect inside the frontend.
 
@@ -362,7 +362,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, hole="F23"),
 )
 ACCEPTED = (broker_with_defect("D37"),)
-"""Defective brokers that pass the tests, because Malachi's document permits their defect (F53)."""
+"""Defective frontends that pass the tests, as Malachi's document permits their defect (F53)."""
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:

@@ -124,7 +124,7 @@ def produce_by_range(
     records: tuple[Record, ...],
     *funs: Function,
 ) -> tuple[Frontend, Produced | Refusal]:
-    """[REP-4, REP-5] Produce range by range; on a refusal, undo the frontend's earlier changes."""
+    """[REP-4, REP-5] Produce range by range; stop at a refusal, but keep the earlier ranges."""
     groups = producing.route(front, topic, records)
     if isinstance(groups, Refusal):
         return front, groups
@@ -162,7 +162,7 @@ def produce_on_real_view(
     true = front.view
 
     def send_command(held: View, request: Command) -> tuple[View, CommandReply]:
-        """Send a command with the real view, and keep that view up to date."""
+        """Send a command with the real view and update it; return `held` if unanswered."""
         nonlocal true
         view, reply = command_fun(true, request)
         is_silent = view is true and isinstance(reply, Refusal) and not reply.is_definite
@@ -175,7 +175,7 @@ def produce_on_real_view(
 def ignore_refusals(inner: Function, front: Frontend, *given: object) -> object:
     """[REP-4] Produce without using the knowledge of which segments have refused a batch.
 
-    This is how a broker behaves that has the repair REP-4 but not REP-5.
+    This is how a frontend behaves that has the repair REP-4 but not REP-5.
     """
     after, reply = inner(replace(front, closed=Map()), *given)
     return replace(after, closed=front.closed), reply
@@ -269,7 +269,7 @@ def read_to_own_horizon(
     def read_below_horizon(
         broker: vocabulary.Broker, segment_id: SegmentId, offset: Offset, most: Count
     ) -> ReadReply:
-        """Read from a store, but no record at or above the horizon."""
+        """Read from a store; in the range `range_id`, only records below the horizon."""
         left = min(most, end - offset) if segment_id.range_id == range_id else most
         found: ReadReply = given[-1](broker, segment_id, offset, left) if left > 0 else Eof()
         return found

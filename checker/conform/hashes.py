@@ -53,9 +53,9 @@ def could_explain(mistake: SharedDefect, finding: CallMismatch) -> bool:
 def detect_wrong_hashes(
     bench: Bench, results: Sequence[ScenarioResult], level: Level
 ) -> Iterator[SharedDefect]:
-    """Yield a defect if the frontend places replicas, or hashes keys, unlike `phash2`.
+    """Yield a defect if the frontend claims `phash2` for placement or keys, but differs from it.
 
-    Each of the two is reported only if it explains a failure in `results`, and the broker also
+    Each of the two is reported only if it explains a failure in `results`, and the frontend also
     fails a short run that tests nothing else.
     """
     findings = [failure.finding for each in results for failure in each.failures]

@@ -56,7 +56,7 @@ class KnownFailure:
     """The non-random scenarios in which this failure is expected; None tolerates it in all."""
 
     def is_tolerated_in(self, scenario: str) -> bool:
-        """Return whether this known failure is tolerated in the scenario with the given id."""
+        """Return whether this failure is tolerated in a scenario; in a random one it always is."""
         return self.scenarios is None or scenario in self.scenarios or scenario.startswith(WALK)
 
     def must_occur_in(self, scenario: Scenario) -> bool:
@@ -161,7 +161,7 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
 
 
 def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
-    """Return the known failure that has the same cause as a mismatch, or None.
+    """Return the known failure with a mismatch's cause, else one with a similar cause, or None.
 
     An entry without `scenarios` also matches if it names the general clause for the wrong field
     instead of the specific clause.
@@ -208,7 +208,7 @@ def expiry_message(entry: KnownFailure) -> str:
 
 
 def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) -> CheckedResult:
-    """Compare each failure cause of a result with the known failures.
+    """Check that each failure cause of a result is known, unexpired and allowed in its scenario.
 
     Also complain if a cause that is listed for this scenario no longer occurs.
     """
@@ -233,10 +233,10 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
 @dataclass(frozen=True, slots=True)
 class SharedDefect:
-    """A defect of a broker that explains failures in several calls."""
+    """A defect of a frontend that explains failures in several calls."""
 
     name: str
-    """The name of the defective broker that has the same defect, such as `D09`."""
+    """The name of the defective frontend that has the same defect, such as `D09`."""
     text: str
     """A one-sentence description of the defect."""
     clause: str = ""

@@ -1,4 +1,4 @@
-"""Reconstructs the commands that produce a view, for brokers that cannot load a view directly."""
+"""Reconstructs the commands that produce a view, for frontends that cannot load a view directly."""
 
 from collections.abc import Iterator
 from functools import lru_cache

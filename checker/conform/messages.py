@@ -71,7 +71,7 @@ class Capabilities:
     view: Literal["value", "log"] = "value"
     opaque: frozenset[str] = frozenset()
     brokers: int = 1
-    """The maximum number of brokers that can be open at once."""
+    """The maximum number of frontends that can be open at once."""
     defensive: bool = True
     """Whether the adapter is also tested with inputs that no real caller or control plane sends."""
     unseen: frozenset[str] = frozenset()
@@ -241,7 +241,7 @@ def check_fields(message: Message, *names: str) -> None:
 
 
 def read_welcome(message: Message) -> Welcome:
-    """Decode a `welcome` message. Raises MalformedError."""
+    """Decode a `welcome` message, cutting a long implementation name. Raises MalformedError."""
     if type_of(message) != "welcome":
         raise wrong_value("type", "welcome", message["type"])
     rest = {"capabilities": {}, "token": "", **message}
@@ -301,7 +301,7 @@ def answer_fetch(message: Message, world: Backend, *, is_logged: bool) -> Messag
 
 
 def protocol_schema() -> Schema:
-    """Return the published JSON Schema of all messages, grouped by sender."""
+    """Return the published JSON Schema of all messages, and of the calls' arguments and replies."""
     messages = {**harness_schemas(), **adapter_schemas()}
     calls: dict[str, Schema] = {}
     for name, operation in OPERATIONS.items():

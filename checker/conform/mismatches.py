@@ -105,7 +105,7 @@ class CallMismatch:
 
     @property
     def general_key(self) -> CauseKey:
-        """`key`, but citing the general clause for this call and the field that differs.
+        """Like `key`, but with the clause chosen from the call and the wrong field alone.
 
         Known failures that list no `scenarios` may use this key.
         """
@@ -138,7 +138,7 @@ class CallMismatch:
         return FailureCause(self.clause, self.op, first_diff_path(self.places), rule)
 
     def lines(self) -> Iterator[str]:
-        """Yield the full description of the mismatch, line by line."""
+        """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
         where = self.op or "the conversation"
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.clause:
@@ -164,7 +164,7 @@ class CallMismatch:
 
 
 def describe_kind(value: object, other: object) -> str:
-    """Describe a value in general words: its error name, its type, or `a higher number`.
+    """Describe a value briefly: an error by name, a constant as itself, others by their type.
 
     A number is described relative to `other`.
     """
@@ -286,7 +286,7 @@ def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
 
 
 def clause_of_effect(op: str, allowed: object, path: str) -> str:
-    """Return the id of the clause that is broken if the request `allowed` was not sent as due."""
+    """Return the id of the clause that requires the request `allowed` in the call `op`."""
     match allowed:
         case environment.CommandEffect(command):
             return broken_clauses.SENT.get(command.tag, clause_of_call(op))

@@ -139,7 +139,7 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def begin_run(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Begin a run on these storage brokers; return three objects that hash like the adapter.
+        """Begin a run on these frontends; return three objects that use the adapter's hashing.
 
         That is the cache of the adapter's answers, an unopened frontend that uses it, and the
         function that predicts a call.

@@ -68,7 +68,7 @@ class Streams:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Send a message, answer the adapter's effects, and return its final message."""
+        """Send a message, answer effects up to a limit; return the reply or raise ChannelError."""
         asked = 0
         while True:
             if self._buffer:
@@ -103,7 +103,7 @@ class Streams:
                 raise self._exit_error() from None
 
     def _wait_to_write(self, deadline: float) -> None:
-        """Wait until the adapter accepts more input, and read its standard error meanwhile."""
+        """Wait until the adapter takes input or writes to stderr; raise at the deadline."""
         poll = select.poll()
         poll.register(self._write_to, select.POLLOUT)
         if self._errors_from is not None:
@@ -115,7 +115,7 @@ class Streams:
             raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
     def _receive(self, deadline: float, due: channel.ExpectedMessage | None) -> Message:
-        """Read the next message before the deadline; return `due.message` itself if it is equal."""
+        """Read the next message by the deadline, reusing `due.message` if the two are equal."""
         expected = None
         if due is not None:
             # The other end is at work, and so are we.
@@ -153,7 +153,7 @@ class Streams:
             raise ChannelError("error/timeout", self._timeout_message())
 
     def _read_chunk(self) -> bool:
-        """Read one chunk into the buffer; return False if the stream has ended."""
+        """Read a chunk, if one is ready, into the buffer; return False on end or read error."""
         try:
             chunk = os.read(self._read_from, CHUNK)
         except BlockingIOError:
@@ -164,7 +164,7 @@ class Streams:
         return bool(chunk)
 
     def _read_stderr(self) -> None:
-        """Read one chunk of the adapter's standard error, and keep only its end."""
+        """Read more of the adapter's standard error; keep only the last `stderr_bytes` bytes."""
         assert self._errors_from is not None
         try:
             chunk = os.read(self._errors_from, CHUNK)
@@ -335,7 +335,7 @@ class Program:
         return self._streams.stderr_tail()
 
     def close(self) -> None:
-        """Send `bye`, and kill the child process if it does not exit."""
+        """Close the streams and stop the child; with a grace period, send `bye` and wait first."""
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
                 self._streams.send_without_reply(BYE)

@@ -1,6 +1,6 @@
-"""Probes: short scenarios that a broker answers differently with and without a repair.
+"""Probes: short scenarios that a frontend answers differently with and without a repair.
 
-They show which repairs a broker has. The other scenarios then allow those repairs, and the report
+They show which repairs a frontend has. The other scenarios then allow those repairs, and the report
 says which holes they close.
 """
 
@@ -33,7 +33,7 @@ RECORDS = (vocabulary.Record(b"a", b"v"),)
 
 @dataclass(frozen=True, slots=True)
 class RepairProbe:
-    """A scenario that shows whether a broker has a repair."""
+    """A scenario that shows whether a frontend has a repair."""
 
     repair: str
     scenario: Scenario
@@ -105,8 +105,8 @@ def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") 
 def _plane_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to the control plane's command handling.
 
-    In the mode `memory` the broker applies commands itself, so its view shows whether it has these
-    repairs.
+    In the mode `memory` the frontend applies commands itself, so its view shows whether it has
+    these repairs.
     """
     again = (commands.DeleteTopic(TOPIC), commands.CreateTopic(TOPIC, 2))
     expire = _call_step("delete_segment", segment=FIRST)
@@ -173,7 +173,7 @@ def probes() -> tuple[RepairProbe, ...]:
 
 
 Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]
-"""The result of a probe, a scenario that detects whether a broker has a repair.
+"""The result of a probe, a scenario that detects whether a frontend has a repair.
 
 It is `unseen` if the adapter only imitates the code that the repair changes.
 """
@@ -181,7 +181,7 @@ It is `unseen` if the adapter only imitates the code that the repair changes.
 
 @dataclass(frozen=True, slots=True)
 class ProbeResults:
-    """The results of the probes, the scenarios that detect which repairs a broker has."""
+    """The results of the probes, the scenarios that detect which repairs a frontend has."""
 
     seen: Mapping[str, Seen]
     """The result of each probe by its id; missing if the adapter broke down before that probe."""

@@ -98,7 +98,7 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return a frontend's view; by default the control plane (`memory`: the first view)."""
+        """Return a frontend's view, else the control plane or, in `memory` mode, the first view."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
@@ -145,7 +145,7 @@ class Walker:
         return self.draw_segment_id(broker)
 
     def draw_segment_and_start(self) -> tuple[SegmentId, Offset]:
-        """Draw a segment id from the control plane, and return it with its start offset."""
+        """Draw a segment id; return it with its start offset, or with 0 if it is not listed."""
         segment_id = self.draw_segment_id()
         known = self.metadata().segments.get(segment_id)
         return segment_id, Offset(0) if known is None else known.start_offset
@@ -192,9 +192,9 @@ class Walker:
         }
 
     def draw_roll(self, broker: str) -> vocabulary.Roll:
-        """Pick a random roll (a request to close a segment), usually a pending one.
+        """Pick a random roll (closing of a segment) for frontend `broker`, usually a due one.
 
-        Otherwise the roll is for the segment that the broker appends to, or for any other segment.
+        Otherwise the roll is for the segment that the frontend appends to, or for any other.
         """
         front = self._fronts[broker]
         owed = rolling.due_rolls(front)

@@ -22,7 +22,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
 
 BLANK = Frontend(Options(()), vnodes.single())
-"""An empty frontend, used as the state of a broker before its `open` call."""
+"""An empty frontend, used as the state of a frontend before its `open` call."""
 
 
 @dataclass(frozen=True, slots=True)

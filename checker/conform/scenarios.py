@@ -1,8 +1,8 @@
-"""Converts written scenarios to the steps that are played against a broker, and back.
+"""Converts written scenarios to the steps that are played against a frontend, and back.
 
 A scenario is written as a case file that lists calls (`checker/model/cases`). The reference plays
 it first, to resolve the arguments that depend on earlier replies. Each call is then made to the
-broker.
+frontend.
 """
 
 from collections.abc import Iterable, Iterator
@@ -48,7 +48,7 @@ class Scenario:
     path: Path | None = None
     """The user's file from which the scenario was read, if any."""
     demanded: frozenset[str] = frozenset()
-    """The repairs that a broker must follow in this scenario."""
+    """The repairs that a frontend must follow in this scenario."""
     may_be_tamed: bool = False
     """Whether impossible inputs may be removed from this scenario before it is played.
 
@@ -76,10 +76,10 @@ class Scenario:
 
     @property
     def reported_profiles(self) -> tuple[Profile, ...]:
-        """The profiles (groups of calls) under which this scenario's result is reported.
+        """The profiles that the result is reported under: those declared, else those called.
 
         It counts for `core` and `plan` only if it tests no other profile, because every scenario
-        opens a broker and writes to it.
+        opens a frontend and writes to it.
         """
         found = self.called_profiles
         about = found - {"core", "plan"} or found - {"core"} or found
@@ -214,7 +214,7 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return the recording beside `path`, if any, unless `path` is a case of calls; else `path`.
+    """Return any recording beside `path`, else `path`. If `is_named`, prefer a case of calls.
 
     `findings --out` writes such a recording beside each case file.
     """

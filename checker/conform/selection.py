@@ -88,7 +88,7 @@ class ConformSettings:
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
     def select(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """Return those of `scenarios` that `--only` and `--profile` select.
+        """Return the scenarios that `--only` and `--profile` select; some get `may_be_tamed`.
 
         A scenario without any call is kept, so that the report can point it out.
         """

@@ -1,4 +1,4 @@
-"""Serves the reference as an adapter, which the conformance tests can call like any broker.
+"""Serves the reference as an adapter, which the conformance tests can call like any frontend.
 
 Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
 """
@@ -37,7 +37,7 @@ BROKERS = 64
 
 
 class CrashError(Exception):
-    """Raised by a deliberately defective broker at the point where the real broker crashes."""
+    """Raised by a deliberately defective frontend at the point where the real frontend crashes."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(message)
@@ -127,10 +127,10 @@ class ReferenceAdapter:
             return self._welcome()
         if kind == "bye":
             return None
-        self._set_up_brokers(kind, message)
+        self._set_up_frontends(kind, message)
         return {"type": "ready", "id": message["id"]}
 
-    def _set_up_brokers(self, kind: str, message: Message) -> None:
+    def _set_up_frontends(self, kind: str, message: Message) -> None:
         """Discard all frontends, load one or copy one, for a `reset`, `load` or `fork` message."""
         match kind:
             case "reset":

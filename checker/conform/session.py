@@ -75,13 +75,13 @@ class AdapterSession:
         self._outside = RunEnvironment(backend)
         self._is_logged = welcome.capabilities.view == "log"
         self._is_shown = level == "L3" and welcome.capabilities.show
-        """Whether each reply includes the broker's state, so that no snapshot is needed."""
+        """Whether each reply includes the frontend's state, so that no snapshot is needed."""
         self._branches: dict[str, tuple[PossibleState, ...]] = {}
-        """The states in which each broker may be."""
+        """The states in which each frontend may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
-        """For each broker, the ranges whose next offset it knows only from `produce_plan`."""
+        """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
         self.holes: dict[str, bool] = {}
-        """For each finding that this run has tested, whether the broker has closed its hole."""
+        """For each finding that this run has tested, whether the frontend has closed its hole."""
         self._knowledge = knowledge or OracleAnswers(welcome.capabilities)
         self._oracles, self._blank, self._foresee = self._knowledge.begin_run(())
         self._showing = StateComparison(welcome.capabilities)
@@ -214,7 +214,7 @@ class AdapterSession:
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
     def _record_holes(self, broker: str) -> None:
-        """Record in `holes` each hole on which all possible states of this frontend agree.
+        """Record in `holes` whether each hole is closed, if all possible states agree on that.
 
         They agree if the hole is closed in all of them, or open in all. The states then stop
         tracking it.
@@ -268,10 +268,10 @@ class AdapterSession:
     def _unknown_end_behaviours(
         self, asked: CallInput, branches: tuple[PossibleState, ...], broker: str
     ) -> list[Behaviour]:
-        """Return the extra behaviours allowed for a call of `seed_unrecovered_range`.
+        """Return the extra behaviours that a frontend may show in `seed_unrecovered_range`.
 
-        If the broker knows the range's next offset only from `produce_plan`, and no store has
-        confirmed it, the broker may treat the range's end as unknown.
+        If the frontend knows the range's next offset only from `produce_plan`, and no store has
+        confirmed it, the frontend may treat the range's end as unknown.
         """
         if asked.args["range"] not in self._planned.get(broker, ()):
             return []

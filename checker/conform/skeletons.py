@@ -6,7 +6,7 @@ from importlib.resources import files
 from types import MappingProxyType
 
 BROKER = "# ---- broker "
-"""The marker in the sample adapter between the protocol code and the broker."""
+"""The marker in the sample adapter between the protocol code and the frontend."""
 CONFIG = "malachi-conform.toml"
 ELIXIR = ("elixir", "--erl", "-noinput", "-pa", "_build/dev/lib/*/ebin", "adapter.exs")
 """The command that starts the Elixir adapter in a checkout compiled by its build tool."""
@@ -15,7 +15,7 @@ FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
 FULL = "# FILL IN, where it is another: the place of the compiled modules, after -pa.\nwalks = 3\n"
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
-"""`FULL` holds the settings for a broker that is already complete."""
+"""`FULL` holds the settings for a frontend that is already complete."""
 
 
 @dataclass(frozen=True, slots=True)

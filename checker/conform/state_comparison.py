@@ -31,7 +31,7 @@ class ExpectedState(ExpectedMessage):
 
 
 class StateComparison:
-    """Compares a broker's state with the reference's, except for fields that it cannot report."""
+    """Compares a frontend's state with the reference's, except for fields that it cannot report."""
 
     def __init__(self, capabilities: Capabilities) -> None:
         opaque = set(capabilities.opaque)

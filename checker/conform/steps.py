@@ -1,4 +1,4 @@
-"""The steps of a run: calls of brokers, and what others do to the control plane and the stores."""
+"""A run's steps: calls of frontends, and what others do to the control plane and the stores."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -29,7 +29,7 @@ class ViewOf:
 
 @dataclass(frozen=True, slots=True)
 class BrokerCall:
-    """A step that calls a function of a broker, with decoded arguments."""
+    """A step that calls a function of a frontend, with decoded arguments."""
 
     broker: str
     op: str
@@ -48,7 +48,7 @@ def outer_event(call: str, /, **args: object) -> OuterEvent:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """A step that puts a broker into a state; it needs the adapter's `load` capability."""
+    """A step that puts a frontend into a state; it needs the adapter's `load` capability."""
 
     broker: str
     front: Frontend
@@ -56,7 +56,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Fork:
-    """A step that copies a broker under a new name; it needs the adapter's `fork` capability."""
+    """A step that copies a frontend under a new name; it needs the adapter's `fork` capability."""
 
     broker: str
     source: str
@@ -64,7 +64,7 @@ class Fork:
 
 @dataclass(frozen=True, slots=True)
 class StateCheck:
-    """A step that checks between calls that a broker's state has not changed."""
+    """A step that checks between calls that a frontend's state has not changed."""
 
     broker: str
 
@@ -103,7 +103,7 @@ class RunEnvironment:
         return (views_as_logs(args) if is_logged else args), args
 
     def _resolve_view(self, wanted: ViewOf) -> Views:
-        """Return the current control plane, or the saved snapshot that `wanted` names."""
+        """Return the saved snapshot that `wanted` names, or if none, the current control plane."""
         now = plane_views(self.world)
         return self._remembered.get(wanted.remembered or "", now)
 
@@ -149,7 +149,7 @@ def fill_views(
 
 @Memoized
 def views_as_logs(args: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the arguments with each view replaced by a command log that produces it."""
+    """Return the arguments with each view replaced by a log that produces it, or else by None."""
     return {
         name: command_log(each) if isinstance(each, View) else each for name, each in args.items()
     }

@@ -107,7 +107,7 @@ class Bench:
     They are known to be reproducible, so later scenarios are not run twice to confirm them.
     """
     found: ProbeResults | None = None
-    """The results of the scenarios that detect the broker's repairs; None until they are played."""
+    """The results of the scenarios that detect the frontend's repairs; None until then."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _knowledge: OracleAnswers | None = None
@@ -130,7 +130,7 @@ class Bench:
         """Find out and cache which repairs the frontend has, so that later scenarios allow them."""
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
-            """Play a probe, and return its mismatch or None."""
+            """Play a probe at level L1 or higher, and return its mismatch or None."""
             return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
 
         if self.found is None:
@@ -175,7 +175,7 @@ class Bench:
         self._stop_adapter()
 
     def _ensure_started(self) -> tuple[Channel, Welcome]:
-        """Start the adapter if needed; return its channel and `Welcome`. Raises StartError."""
+        """Return the channel and `Welcome`. Starting may raise StartError or ChannelError."""
         if self._channel is None:
             if self.restarts > self.limits.restarts:
                 said = f"the adapter was started {self.restarts} times, and had to be again"
@@ -241,7 +241,7 @@ def start_error(error: ChannelError, complaints: bytes) -> StartError:
 def run_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
 ) -> ScenarioResult:
-    """Play a scenario; if it fails, confirm the failure by a second run and shrink it.
+    """Play a scenario, or its realistic form if the adapter needs it; rerun and shrink failures.
 
     Raises StartError if no adapter can be started for it.
     """
@@ -295,7 +295,7 @@ class Trial:
     def _play_allowing_repairs(self) -> PlayResult:
         """Play the scenario, and play it again if its failure may be due to a repair.
 
-        At the broker's first failure, a few short scenarios find out which repairs it has. If it
+        At the frontend's first failure, a few short scenarios find out which repairs it has. If it
         has any, the second run accepts their behaviour.
         """
         first = self._play(self.scenario.steps)
@@ -305,7 +305,7 @@ class Trial:
         return first
 
     def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, citing a repair's clause if the lack of that repair caused it."""
+        """Return the mismatch, citing the repair that its probe tests or whose lack caused it."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -370,9 +370,9 @@ class Trial:
         return small, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
-        """Yield more failures of a random scenario, by replaying it without the failing steps.
+        """Replay a random scenario without its failing steps; yield up to `BEHIND` failures.
 
-        Otherwise a broker's first defect would hide all others in most random scenarios.
+        Otherwise a frontend's first defect would hide all others in most random scenarios.
         """
         if not self.scenario.id.startswith(WALK):
             return
@@ -398,7 +398,7 @@ class Trial:
             steps = without_failing_step(steps, found)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
-        """Return the highest lower level that a failed scenario passes (L0 untried), or None."""
+        """Replay a failure to find the highest level it passes, or None; assume that L0 passes."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":
@@ -445,7 +445,7 @@ def shrink_scenario(
     """
 
     def fails(steps: tuple[Step, ...]) -> bool:
-        """Return whether these steps fail in the same way as the original run."""
+        """Return whether the steps fail as the original did; add like failures to `near`."""
         other = bench.play(scenario, steps, level).finding
         if other is None or other.signature != finding.signature:
             return False

@@ -39,7 +39,7 @@ OVER = Failed("the run is over")
 
 
 class CallEnd(NamedTuple):
-    """The result of a call: the broker's remaining possible states, and the environment."""
+    """The result of a call: the frontend's remaining possible states, and the environment."""
 
     branches: tuple[PossibleState, ...]
     """The possible states; empty if the specification guarantees nothing for this call."""
@@ -91,7 +91,7 @@ class CallChecker:
         """Whether the arguments have their documented types; if not, any reply is allowed."""
         self.finding: CallMismatch | None = None
         self.replies: tuple[object, ...] = ()
-        """A tuple of the broker's decoded reply; empty after a crash or an earlier mismatch."""
+        """A tuple of the frontend's decoded reply; empty after a crash or an earlier mismatch."""
 
     def expected_message(self) -> ExpectedMessage | None:
         """Predict, remember and return the adapter's next message; None if it is unknown.
@@ -142,7 +142,7 @@ class CallChecker:
         )
 
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
-        """Check an adapter's request against the allowed behaviours, and return its answer."""
+        """Check an adapter's request, drop behaviours that it rules out, and return its answer."""
         if isinstance(effect, environment.PolicyEffect):
             return self._world.policies.get(effect.name)
         if self.finding is not None:
@@ -178,7 +178,7 @@ class CallChecker:
         return self._answer_to(kind, effect)
 
     def _is_optional(self, effect: Effect) -> bool:
-        """Return whether the frontend may send this request although the reference does not.
+        """Return whether this extra request is allowed; any is, if arguments have wrong types.
 
         Then only the result of the call is checked.
         """
@@ -303,7 +303,7 @@ class CallChecker:
         return bool(found)
 
     def _accept_read_reply(self, observed: object) -> bool:
-        """Return whether a read's reply is right, given the stores' answers to the frontend.
+        """Return whether a read's reply fits the stores' answers; False if no store answered.
 
         If so, keep only the allowed behaviours that end in this reply.
         """
@@ -319,7 +319,7 @@ class CallChecker:
     def _accept_invalid_input(self) -> bool:
         """Accept any reply if an argument has an undocumented type; return whether one has.
 
-        Unless the call is a query, the state of the broker is unknown afterwards.
+        Unless the call is a query, the state of the frontend is unknown afterwards.
         """
         if self._is_typed:
             return False

@@ -1,4 +1,4 @@
-"""Builds the variants of a call: the ways in which a broker with repairs may execute it.
+"""Builds the variants of a call: the ways in which a frontend with repairs may execute it.
 
 A repair is a wrapper around the call, so it combines with a remedy, a seeded defect, or a choice
 that the specification leaves open.
@@ -35,10 +35,10 @@ A read may stop at different offsets, and a refresh may keep different sets of t
 
 @dataclass(frozen=True, slots=True)
 class Repairs:
-    """The repairs that a tested broker may have, and those that it must have."""
+    """The repairs that a tested frontend may have, and those that it must have."""
 
     allowed: frozenset[str] = frozenset()
-    """The repairs that the broker was seen to have. A call may follow each of them or not."""
+    """The repairs that the frontend was seen to have. A call may follow each of them or not."""
     demanded: frozenset[str] = frozenset()
     """The repairs that every call must follow."""
 
@@ -94,7 +94,7 @@ class Variant(NamedTuple):
     changes: tuple[Function, ...] = ()
     """The functions that are wrapped around the call, innermost first."""
     bring: Function | None = None
-    """The function that computes the view after a command, if the broker fetches that view."""
+    """The function that computes the view after a command, if the frontend fetches that view."""
 
 
 def call_variants(
@@ -105,9 +105,9 @@ def call_variants(
     world: Backend,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
-    """Yield each way in which a frontend with these repairs may execute a call.
+    """Yield the ways a frontend with these repairs may execute a call; some kinds are capped.
 
-    The way that follows all repairs comes first. `reads` are the store reads that the broker made
+    The way that follows all repairs comes first. `reads` are the store reads that the frontend made
     in this call.
     """
     topics = {*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}

@@ -1,8 +1,8 @@
 """Generates random walks: scenarios whose calls are drawn at random from a seed.
 
-Each call is chosen from the state of the reference, never from that of the broker under test. So a
-seed gives the same steps for every broker, and a walk that is played twice is identical byte for
-byte.
+Each call is chosen from the state of the reference, never from that of the frontend under test. So
+a seed gives the same steps for every frontend, and a walk that is played twice is identical byte
+for byte.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -95,7 +95,7 @@ def walks(
 def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
     """Generate the steps of a random scenario.
 
-    They may first fill the control plane. Then they open one or two brokers and make random calls.
+    They may first fill the control plane. Then they open one or two frontends, and call them.
     """
     chance, steps = walker.chance, walker.steps
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of_walk(kind)]
@@ -190,7 +190,7 @@ def draw_command_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a call's command number `at` (from 0) to the control plane.
 
     The command times out, whether it was applied or not, or its reply refers to state that this
-    broker has not seen.
+    frontend has not seen.
     """
     answer = walker.chance.choice(
         (
@@ -210,10 +210,10 @@ def draw_command_fault(walker: Walker, at: int) -> Injected:
 
 
 def draw_append_fault(walker: Walker, at: int) -> Injected:
-    """Draw a fault for a call's append number `at` (from 0).
+    """Draw a fault for a call's append number `at`, counted from 0.
 
     The append fails, whether the batch was stored or not; or it lands at another offset; or it
-    meets a fence that no broker here knows of.
+    meets a fence that no frontend here knows of.
     """
     answers = (
         replies.Failed("no_quorum"),
@@ -245,7 +245,7 @@ Policy lookups never get a fault.
 
 
 def add_outer_event(walker: Walker) -> None:
-    """Add one random step in which another party acts on the control plane or a store."""
+    """Add a random step from outside: a snapshot, a store's fence or append, or a command."""
     match walker.chance.randrange(5):
         case 0:
             name = walker.chance.choice(("early", "late"))

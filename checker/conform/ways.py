@@ -1,8 +1,8 @@
-"""Computes everything that a broker is allowed to do in one call; each option is a `Behaviour`.
+"""Computes everything that a frontend is allowed to do in one call; each option is a `Behaviour`.
 
 The call is first run on the reference. The commands, appends and reads that it sends, and its
-reply, are one allowed behaviour. A broker may also handle ranges in another order, apply the remedy
-of a finding, or use a choice that `spec.freedoms` leaves open.
+reply, are one allowed behaviour. A frontend may also handle ranges in another order, apply the
+remedy of a finding, or use a choice that `spec.freedoms` leaves open.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -66,7 +66,7 @@ class PredictionEffects(environment.Environment):
     brought: tuple[AppliedCommand, ...] = ()
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command to the control plane, and record how it changes the caller's view."""
+        """Send a command; in `raft` mode, record it if it is applied to the caller's view."""
         after, reply = super().command(view, command)
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
@@ -241,7 +241,7 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     """
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Run the call with the changed `command` effect."""
+        """Run the call, with `bring` computing the view after commands in the mode `raft`."""
         assert isinstance(effects, PredictionEffects), (
             "remedies are run ahead, and never over the wire"
         )
@@ -261,13 +261,13 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
 
 
 Reads = Sequence[ReadEffect]
-"""The read requests that the tested broker sent to stores during one call."""
+"""The read requests that the tested frontend sent to stores during one call."""
 Foresee = Callable[[CallInput, Frontend, Backend], Behaviour]
 """A function that predicts the behaviour of a call, given the frontend and the environment."""
 
 
 class PossibleState(NamedTuple):
-    """One state in which the tested broker may be, given its behaviour so far."""
+    """One state in which the tested frontend may be, given its behaviour so far."""
 
     front: Frontend
     holes: Holes = frozenset()
@@ -284,7 +284,7 @@ def allowed_behaviours(
 ) -> Iterator[Behaviour]:
     """Yield each allowed behaviour of a call: its effects, its reply and the new frontend.
 
-    The behaviour that follows all of the broker's repairs comes first.
+    The behaviour that follows all of the frontend's repairs comes first.
     """
     if not repairs:
         yield from unrepaired_behaviours(asked, branch, world, foresee)
@@ -305,7 +305,7 @@ NO_MARKS: Map[RangeId, Any] = Map()
 def allowed_operations(
     asked: CallInput, front: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[operations.Operation]:
-    """Yield every implementation of a call that a frontend with these repairs may have.
+    """Yield each allowed implementation of a call, for a frontend with these repairs.
 
     The implementations that only have repairs come first. Then each is combined with each remedy,
     and with each choice that the specification leaves open.
@@ -367,8 +367,7 @@ def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
 def may_mislead_view(exchange: environment.RoundTrip) -> bool:
     """Return whether a request is a command after which the frontend's view may be wrong.
 
-    It could if the command was refused, or is a split or merge that the frontend applies to its own
-    view.
+    That is a refused command, or a split or merge that the frontend applies to its own view.
     """
     effect, answer = exchange.effect, exchange.answer
     if not isinstance(effect, environment.CommandEffect) or not isinstance(answer, CommandAnswer):
@@ -405,7 +404,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Return the ranges whose next offset only `produce_plan` has set, after one more call."""
+    """Update `planned`, the ranges whose next offset only `produce_plan` set, for one more call."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -421,7 +420,7 @@ ANSWERED = frozenset({"adopt_offsets", "seed_range_state", "forget_sealed"})
 
 
 class StoreRead(NamedTuple):
-    """A read that a broker sent to a store, and the store's reply."""
+    """A read that a frontend sent to a store, and the store's reply."""
 
     effect: ReadEffect
     answer: ReadReply
@@ -430,7 +429,7 @@ class StoreRead(NamedTuple):
 
 
 class ReplayingStores(PredictionEffects):
-    """Simulated stores that repeat the injected faults that the tested broker's reads got.
+    """Simulated stores that repeat the injected faults that the tested frontend's reads got.
 
     Any other read returns what the store holds.
     """
@@ -450,7 +449,7 @@ class ReplayingStores(PredictionEffects):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Return what the store holds, or the fault injected into the frontend's same read."""
+        """Read from the store; if the frontend got only faults at this offset, repeat the last."""
         place = segment_id, offset
         about = [each for each in self._heard if (each.effect.segment, each.effect.offset) == place]
         if about and not any(each.is_true for each in about):

@@ -96,7 +96,7 @@ MOST_OF_A_PAGE = 2
 
 
 def reading_obligations(rules: Rules, segments: int) -> Mapping[str, Obligation]:
-    """Return the proof obligations for reading, by name."""
+    """Return the proof obligations for reading by name; `MOST_OF_A_PAGE` caps `segments`."""
     most, is_child = min(segments, MOST_OF_A_PAGE), segments > 1
     return {
         "read": read_obligation(rules, most),
@@ -206,7 +206,7 @@ def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Cla
 
 
 def whole_page_claims(asked: PageRead) -> Iterator[Claim]:
-    """Yield the invariants to prove about a page of records that concern no single record."""
+    """Yield the claims to prove about a page as a whole, not about its single records."""
     whole = asked.passage()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
     yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
@@ -459,7 +459,7 @@ def _iteration_claims(
     *,
     is_over: bool,
 ) -> Iterator[Claim]:
-    """Yield the claims about one iteration's result: at `place`, or else on the whole page."""
+    """Yield the claims about a read loop's iteration, at `place` or, if None, on the whole page."""
     if place is None:
         yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
         yield claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)

@@ -126,7 +126,7 @@ class Number:
         return self._as_text(spec)
 
     def _as_text(self, spec: str) -> str:
-        """Return the sum as text. But the reference gets the digits, if the decider has samples."""
+        """Return the sum as text; the reference gets a sampled value's digits if samples exist."""
         if _samples() and _is_asked_by_the_reference():
             return format(self._sampled_value("its digits"), spec)
         return _format_sum(self.parts, self.rest)
@@ -313,7 +313,7 @@ def _is_asked_by_the_reference() -> bool:
 
 
 def _samples() -> tuple[int, ...]:
-    """Return the values to try where code needs a number's own. They can refute, but not prove."""
+    """Return the values to try when code needs a concrete number; they can refute, not prove."""
     return getattr(DECIDERS[-1], "samples", ()) if DECIDERS else ()
 
 
@@ -327,12 +327,12 @@ def _add(one: Number, other: object, sign: int) -> int:
     """Return `one + sign * other`; a plain integer if all unknowns cancel out."""
     if type(other) is not Number:
         return cast("int", Number(one.parts, one.rest + sign * cast("int", other)))
-    parts, rest = _add_terms(one.parts, other.parts, sign), one.rest + sign * other.rest
+    parts, rest = _add_or_subtract_terms(one.parts, other.parts, sign), one.rest + sign * other.rest
     return cast("int", Number(parts, rest)) if parts else rest
 
 
 @lru_cache(maxsize=1 << 16)
-def _add_terms(one: Parts, other: Parts, sign: int) -> Parts:
+def _add_or_subtract_terms(one: Parts, other: Parts, sign: int) -> Parts:
     counts = dict(one)
     for name, times in other:
         counts[name] = counts.get(name, 0) + sign * times

@@ -274,7 +274,7 @@ def _add_acknowledged_batch(
     place: int,
     parts: dict[str, Hashable],
 ) -> Acknowledged:
-    """Return a symbolic acknowledged batch, and add it and its segment's copies to `parts`."""
+    """Draw an acknowledged batch and its segment's copies into `parts`; return the batch."""
     draw, start = drawer.draw, entries[place].start_offset
     listed = topic_listing(start_states.view_with_segments(entries))
     copies = drawer.any_copies(f"{name} in s{place}", start, start_states.FORMS)

@@ -67,7 +67,7 @@ def using_draw(draw: Draw) -> Iterator[None]:
 
 
 def active_draw() -> Draw:
-    """Return the `Draw` that currently supplies the lazy values: those chosen on first use."""
+    """Return the current `Draw`, which supplies the values that are chosen on first use."""
     assert DRAWS, "what is drawn late is asked for while somebody draws"
     return DRAWS[-1]
 
@@ -251,7 +251,7 @@ class Explorer(Draw):
         return inner.paths(run)
 
     def decide(self, atom: Atom) -> bool:
-        """Return whether a constraint holds on this path, branching if both are feasible."""
+        """Return whether a constraint holds on this path; branch if it can be true or false."""
         plain = self._facts.decide_from_bounds(atom)
         if plain is not None:
             return plain
@@ -291,7 +291,7 @@ class Explorer(Draw):
         return _Decision(atom, 0, 2, frames=1, other=second)
 
     def _values_flipping(self, atom: Atom, *, is_met: bool) -> Values | None:
-        """Try to find values that reverse a comparison's result, without calling the solver.
+        """Try to flip a comparison, without the solver, by an unknown with factor 1 or -1.
 
         This works if the constraint has an unknown that nothing else constrains. Otherwise it
         returns None.

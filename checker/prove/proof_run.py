@@ -120,6 +120,7 @@ def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
 
 
 def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt) -> Plain:
+    """Return an invariant's result as JSON; "proved" becomes "unknown" if a check was undecided."""
     unknown = judged.unknown or worked.unknown
     verdict = judged.verdict
     if verdict == "proved" and unknown is not None:
@@ -138,7 +139,7 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
 
 
 def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
-    """Replay a counterexample; return its label, states, changes and inputs as a dict."""
+    """Replay a counterexample; return its label, states, changes, inputs and `excluded_by`."""
     taken = replay_refuted(stage, refuted, law)
     with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
         before, after = brief_state(taken.before), brief_state(taken.after)
@@ -159,7 +160,7 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str
 
 
 def brief_state(parts: Parts) -> dict[str, object]:
-    """Return a short form of each variable of a state, for display."""
+    """Return, for display, a state's `LazyText` values, or else all variables but `faults`."""
     told: dict[str, object] = {
         name: value.words() for name, value in parts.items() if isinstance(value, LazyText)
     }
@@ -181,7 +182,7 @@ def _brief_copies(value: Hashable) -> Hashable:
 
 
 def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
-    """Return, for display, one record that says how many the symbolic runs hold; none for 0."""
+    """Return one record whose text counts the records in the `AnyRun`s; () if the count is 0."""
     count = sum(each.count for each in records if isinstance(each, AnyRun))
     said = f"{count} record{'' if count == 1 else 's'}".encode()
     return (Record(key=None, value=said),) if count else ()
@@ -235,7 +236,7 @@ class ProverThread(Thread):
         self.process: subprocess.Popen[str] | None = None
 
     def run(self) -> None:
-        """Take names from the queue until it is empty, and have the process prove each."""
+        """Have the process prove each name in the queue, then kill the process."""
         while self.waiting:
             try:
                 name = self.waiting.popleft()
@@ -342,7 +343,7 @@ class Proofs:
             self._reason = str(error)
 
     def cached_result(self, name: str) -> Plain | None:
-        """Return the stored result of an obligation, or None."""
+        """Return an obligation's stored result; None if it is missing, stale or caching is off."""
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
     def prove_and_cache(self, name: str) -> tuple[Plain, str | None]:

@@ -143,7 +143,7 @@ def step_claims(
 
 
 def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
-    """Yield the claims that a step passes on the right offsets and byte counts."""
+    """Yield the claims about offsets and byte counts for a step that sends a batch or a seal."""
     match step.rule_name:
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
             name = step.writes[0]
@@ -199,7 +199,7 @@ def holds_in_state(law: str, parts: Parts) -> bool:
 
 
 def violated_invariants(parts: Parts) -> tuple[str, ...]:
-    """Return the names of the invariants that a whole or partial state violates."""
+    """Name the invariants that a whole or partial state violates; none if it lacks `control`."""
     if "control" not in parts:
         return ()
     return tuple(sorted({each.law for each in all_state_claims(parts) if not each.holds()}))
@@ -404,7 +404,7 @@ def model_for(rules: Rules, segments: int) -> Model:
 
 
 def steps_to_prove(model: Model) -> tuple[Step, ...]:
-    """Return the steps to prove: the first frontend's, and those that involve no frontend.
+    """Return the steps in `STATES_BEFORE` that involve the first frontend only, or no frontend.
 
     The second frontend's steps are symmetric to the first's.
     """
@@ -488,7 +488,7 @@ def prove_obligation(
 def _attempt_claim(
     explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str, int]
 ) -> None:
-    """Check a claim on the current path, and record any counterexample and time in `judged`."""
+    """Check a claim on this path unless it is already refuted; record the result in `judged`."""
     if judged.refuted is not None:
         return
     judged.paths += 1

@@ -213,7 +213,7 @@ def any_open_range(draw: Draw, range_id: RangeId) -> AnyRange:
 def _any_segment(
     draw: Draw, range_id: RangeId, seq: int, start: int, form: str | None, *, is_ancestor: bool
 ) -> StoredSegment:
-    """Return a symbolic segment whose `form` is open, sealed or expired; None: not open."""
+    """Return a symbolic segment in `form` (open, sealed, expired); None picks sealed or expired."""
     name = f"r{range_id.seq}.s{seq}"
     form = form or draw.pick(f"{name} is", ("sealed", "expired"))
     stretches: tuple[RecordGroup, ...] = (

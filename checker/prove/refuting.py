@@ -159,7 +159,7 @@ class _ViolationSearch:
             self.worlds.append((f"{name} with unknown integers", states))
 
     def _record_trace(self, trace: Trace) -> str:
-        """Store a trace, stop searching for the invariant that it breaks, and return its name."""
+        """Store a trace and stop searching for its invariant; return the invariant's name."""
         self.traces[trace.law.name] = trace
         self.left.remove(trace.law.name)
         return trace.law.name

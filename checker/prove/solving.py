@@ -190,7 +190,7 @@ class Solver:
 
 
 def _model_values(model: z3.ModelRef) -> Values:
-    """Return the values in a Z3 model. Parsing its text needs only one call to Z3 for all."""
+    """Return the integer values in a Z3 model, parsed from its text to save calls to Z3."""
     return {
         bare or quoted: -int(negative) if negative else int(positive)
         for bare, quoted, negative, positive in _DEFINED.findall(model.sexpr())

@@ -380,7 +380,7 @@ class AnyRun(Record):
 
 
 def run_of(count: int, byte_size: int, overhead: int) -> AnyRun:
-    """Return an `AnyRun` of `count` records whose value takes `byte_size - overhead` bytes."""
+    """Return an `AnyRun` of `count` records, with one value of `byte_size - overhead` bytes."""
     return AnyRun(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 

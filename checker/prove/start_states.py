@@ -170,7 +170,7 @@ class StateDrawer:
         """
         view = FIRST_VIEW
 
-        def make(draw: Draw) -> Metadata:
+        def draw_earlier_metadata(draw: Draw) -> Metadata:
             shapes = [(0, False)]
             for count, entry in enumerate(entries, start=1):
                 was_open = (True, False) if entry.state is State.SEALED else (True,)
@@ -184,7 +184,7 @@ class StateDrawer:
                 )
             return metadata_of(view_with_segments(held), TOPIC)
 
-        return replace(view, vnodes=lazy_map(f"{name}.view", DEFAULT_VNODE, make))
+        return replace(view, vnodes=lazy_map(f"{name}.view", DEFAULT_VNODE, draw_earlier_metadata))
 
     def _as_viewed(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
@@ -319,10 +319,7 @@ class _FrontendFields:
     """
 
     def any_counter(self, draw: Draw) -> Offset | None:
-        """Return an arbitrary value of the frontend's offset counter, or None if it has none.
-
-        While the range has no segment, the counter is 0.
-        """
+        """Return an arbitrary value of the frontend's offset counter, or None if it has none."""
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
         law = supporting.nobody_counts_before_the_first_segment
@@ -331,7 +328,7 @@ class _FrontendFields:
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
     def any_sequence(self, draw: Draw) -> Sequence | None:
-        """Return a next segment number or None; it skips none if that invariant is assumed."""
+        """Draw a next segment number or None; no number is skipped if the proof assumes that."""
         is_kept = self.cast.assumes(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
@@ -362,7 +359,7 @@ class _FrontendFields:
         return Head(found, self._start_offset("head", found.seq), tally, first_replicas(found.seq))
 
     def pending_roll(self, draw: Draw) -> Roll | None:
-        """Return the roll that the frontend still has to do, for any listed segment; or None."""
+        """Pick an arbitrary pending roll of the frontend, for any listed segment, or None."""
         found = self._pick_segment(draw, "owes")
         if found is None:
             return None
@@ -596,7 +593,7 @@ def _draw_before_view_install(state: StepState) -> None:
 
 
 def _draw_before_recovery(state: StepState) -> None:
-    """Draw a recovering frontend and its last segment's copies; disable the step if it has none."""
+    """Draw a recovering frontend and its last segment's copies; if no segment, disable the step."""
     state.add_frontend()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])

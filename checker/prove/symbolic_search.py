@@ -252,7 +252,7 @@ class RegionSearch(breadth_first.Search):
         return self.found is not None
 
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
-        """Add each successor of the state `ordinal` that is not covered by a known state."""
+        """Check the steps from the state `ordinal`, and add each successor not yet covered."""
         row, inside = self.rows[ordinal], self.inside[ordinal]
         entries: Entries = self.successors.outcomes_in(row, inherited, origin)
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
@@ -298,7 +298,7 @@ class RegionSearch(breadth_first.Search):
         breaches: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
-        """Raise a step's error if this state can cause it; else note a violation if none is yet."""
+        """Raise any error that the region `inside` can cause; else keep the first violation."""
         for region, error in raised:
             if self.regions.intersect(inside, region) != NOWHERE:
                 raise error

@@ -95,7 +95,7 @@ class Unknowns:
         return ByteSize(unknown(THRESHOLD))
 
     def domain(self) -> Clause:
-        """Return the constraints that the unknown sizes must satisfy.
+        """Return the unknown sizes' constraints; without rolls, all batches fit in one segment.
 
         Each batch has at least one record, each record has room for its name, and a segment's size
         limit is at least one byte.
@@ -158,13 +158,13 @@ def _batch_summaries(records: Iterable[Record]) -> Iterator[Record]:
     """Yield for each batch one record whose value gives the batch's name and record count."""
     groups: dict[str, int] = {}
     for record in records:
-        name = _batch_name(record)
+        name = _batch_name_of_record(record)
         groups[name] = groups.get(name, 0) + (record.count if isinstance(record, AnyRun) else 1)
     for name, count in groups.items():
         yield Record(None, f"{name} ({count:,} record{'' if count == 1 else 's'})".encode())
 
 
-def _batch_name(record: Record) -> str:
+def _batch_name_of_record(record: Record) -> str:
     if isinstance(record.value, BatchBytes):
         return record.value.name
     return record.value.decode().rstrip().rpartition(".")[0]

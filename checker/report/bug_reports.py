@@ -58,7 +58,7 @@ def _code_block(text: str, language: str = "") -> str:
 
 
 def _source_link(place: str) -> str:
-    """Return a function of Malachi, with a link to its file at the commit that was read."""
+    """Return Markdown that names a Malachi function and links its file at the commit we read."""
     file, commit = source_of(place)
     return f"`{place}` in [{file} at {commit[:8]}]({REPOSITORY}/blob/{commit}/{file})"
 
@@ -140,7 +140,7 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
 
 
 def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
-    """Yield the test that fails without a bug's fix, and the commands that run it."""
+    """Yield the text on how to verify a bug's fix: its scenarios or test, if any, and commands."""
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"
         commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]

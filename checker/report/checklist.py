@@ -8,7 +8,7 @@ PARTS = shipped_toml("malachi_model.checker.model.findings", "checklist.toml")["
 
 
 def checklist() -> Iterator[str]:
-    """Yield the lines of the Markdown checklist of what Malachi's broker assumes of its callers."""
+    """Yield the lines of the Markdown checklist of what a frontend assumes of its callers."""
     yield from ("# Checklist for a change around the Broker", "")
     yield (
         "The Broker is safe only if its callers keep these assumptions. Ask each question that your"

@@ -124,7 +124,7 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
     """Write a counterexample's states, and if possible its case and its calls, to files.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without
-    any seeded defect, so they show the replies of a correct broker.
+    any seeded defect, so they show the replies of a correct frontend.
     """
     write_file(folder / f"{stem}.itf.json", exported.states, parents=True)
     if exported.case is not None:

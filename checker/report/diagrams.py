@@ -290,7 +290,7 @@ def transitive_reduction(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
 
 
 def imported_packages(root: Path, page: Path) -> Iterator[str]:
-    """Yield each package of the project that a module imports."""
+    """Yield each package of the project that a module names in a `from ... import`."""
     for node in ast.walk(ast.parse(page.read_text("utf-8"))):
         if isinstance(node, ast.ImportFrom) and node.module:
             words = tuple(node.module.removeprefix("malachi_model.").split("."))
@@ -365,7 +365,7 @@ class NoRendererError(CommandError):
 
 
 def render_svg(drawing: GraphDrawing, programs: tuple[str, ...] = PROGRAMS) -> str:
-    """Render a drawing as SVG that includes its title and description."""
+    """Render a drawing as SVG with its title and description; raise if no renderer is installed."""
     for program in programs:
         try:
             found = run(  # noqa: S603 - a program of the list above
@@ -382,7 +382,7 @@ def render_svg(drawing: GraphDrawing, programs: tuple[str, ...] = PROGRAMS) -> s
 
 
 def style_svg(svg: str, drawing: GraphDrawing) -> str:
-    """Make an SVG use the page's colours and width, and add its alternative text.
+    """Fit an SVG to the page's colours and width, drop its links and ids, and add alt text.
 
     The SVG also gets the hash of the drawing, because layout programs produce different output for
     the same graph.

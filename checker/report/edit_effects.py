@@ -47,7 +47,7 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
 
 
 def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
-    """Return whether the trace's invariant, unless it is about progress, holds after its last step.
+    """Return whether the trace's invariant holds after the last step; False for a progress one.
 
     `before` is the state before that step.
     """
@@ -63,12 +63,12 @@ def _record_calls(names: Mapping[CodeType, str]) -> Iterator[dict[str, None]]:
     """Collect the names of those of the given functions that are called in the `with` block."""
     called: dict[str, None] = {}
 
-    def note_event(frame: FrameType, _event: str, _value: object) -> None:
+    def note_called_function(frame: FrameType, _event: str, _value: object) -> None:
         if frame.f_code in names:
             called[names[frame.f_code]] = None
 
     before = sys.getprofile()
-    sys.setprofile(note_event)
+    sys.setprofile(note_called_function)
     try:
         yield called
     finally:

@@ -45,7 +45,7 @@ def bug_count_sentence() -> str:
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
-    """Return a bug's cells in the table. Of several repairs, it names the first and a count."""
+    """Return a bug's cells in the table. Several repairs are shown as the first and a count."""
     first, *others = bug.repairs or ["a local fix"]
     repair = f"{first} +{len(others)}" if others else first
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
@@ -64,7 +64,7 @@ def table_lines() -> Iterator[str]:
 
 
 def place_in_words(place: str) -> str:
-    """Return a function of Malachi with its file, and the commit at which that was read."""
+    """Format the name of a Malachi function with its file and the commit that was read."""
     file, commit = source_of(place)
     return f"`{place}` ({file} at {commit[:8]})"
 

@@ -99,7 +99,7 @@ class ShownStep:
         return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
 
     def lines(self) -> Iterator[str]:
-        """Yield a line for each message between servers; a request shares one with its answer."""
+        """Yield a line per message between servers (with its answer), then sentences on holes."""
         sent = [it for it in self.messages if it.kind != "does" and CLIENT not in it.participants]
         while sent:
             first = sent.pop(0)
@@ -112,7 +112,7 @@ class ShownStep:
 
 
 def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
-    """Replay a counterexample; return its steps with their messages and the holes they trigger."""
+    """Replay a counterexample; return its steps with messages, marking only the relevant holes."""
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
         shown.append(replay_step(steps[move.step], before, move, shown))
@@ -196,6 +196,7 @@ class _ClientTraced(Traced):
             self.told.setdefault(at, []).append(_client_message(self.name, fact))
 
     def emit(self, happening: happenings.Happening) -> None:
+        """Record a happening; for a recovery, also add its new messages to `told`."""
         super().emit(happening)
         if isinstance(happening, happenings.Measured):
             shown = [each for some in self.told.values() for each in some]
@@ -204,7 +205,7 @@ class _ClientTraced(Traced):
 
 
 def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
-    """Yield a recovery's requests and answers if the replicas differ, and the chosen horizon."""
+    """If replicas differ, yield a recovery's messages; note a horizon not at the primary's end."""
     replicas, answers, end = measured.segment.replica_set, measured.answers, measured.end
     if len({answers.get(each) for each in replicas}) == 1:
         return
@@ -289,13 +290,13 @@ class _MessageLog:
             self.messages += [note] * (note not in self.messages)
 
     def add_listing(self, first: int, plane: View) -> None:
-        """Add a note with the control plane's contents, if a topic or segment came or went."""
+        """Note the control plane's contents if a message from `first` on creates or deletes."""
         if any(each.text.startswith(("delete_", "create_")) for each in self.messages[first:]):
             listed = _view_texts(plane) | ({} if merged(plane).segments else {"segments": "none"})
             self.messages.append(_note(PLANE, f"now lists {_join_texts(listed)}"))
 
     def notes_on_ignored_ends(self) -> Iterator[Message]:
-        """Yield a note per unchanged counter or horizon that differs from an end just heard."""
+        """Yield a note where a frontend was told a range's end but kept another offset."""
         for (name, each), end in self._heard.items():
             fronts = [it for state in self._states if isinstance(it := state.get(name), Frontend)]
             counters = {it.offsets.get(each, 0) for it in fronts}
@@ -404,7 +405,7 @@ def _request_messages(event: Event) -> Iterator[Message]:
 def _batch_messages(
     front: str, broker: str, segment: SegmentId, records: object, reached: Iterable[str] | None
 ) -> Iterator[Message]:
-    """Yield a batch's messages to its primary and the followers `reached` (None if it is lost)."""
+    """Yield a batch's messages to its primary and followers; a lost batch has `reached=None`."""
     text = f"append {_brief(records)} to {_brief(segment)}"
     if reached is None:
         yield Message("loses", front, broker, f"{text} (lost)")
@@ -414,7 +415,7 @@ def _batch_messages(
 
 
 def _command_messages(sender: str, command: commands.Command, reply: object) -> Iterator[Message]:
-    """Yield a command to the control plane and its reply, or the one of them that is lost."""
+    """Yield a command to the control plane and, unless the command is lost, its reply."""
     text = _command_text(command)
     if isinstance(reply, replies.Failed) and reply.reason != "unanswered":
         yield Message("loses", sender, PLANE, f"{text} ({reply.reason})")

@@ -78,7 +78,7 @@ def sequence_mermaid(scene: SequenceDiagram, notes: Sequence[str]) -> str:
 
 
 def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str]:
-    """Yield the lines of a Mermaid sequence diagram. A step that opens a hole has a red ground."""
+    """Yield the lines of a Mermaid sequence diagram; a step that opens a hole is shaded red."""
     ids = {name: f"p{number}" for number, name in enumerate(scene.participants, 1)}
     over = ",".join(dict.fromkeys(("p1", f"p{len(ids)}")))
 
@@ -107,7 +107,7 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
 
 
 def escape_mermaid(text: str) -> str:
-    """Escape the characters and keywords in a string that Mermaid would interpret."""
+    """Escape what Mermaid would interpret in a string, and collapse its whitespace."""
     plain = text.replace("#", "#35;").replace(";", "#59;").replace("#35#59;", "#35;")
     plain = plain.replace("-end", "-e#110;d")  # quotes would tear a name such as stale-end
     return END.sub(lambda word: f'"{word[0]}"', " ".join(plain.split()))

@@ -99,7 +99,7 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 
 
 def search_words(plain: Sequence[str]) -> LookupResult:
-    """Return the clauses with the most of these words, best first. Raises UnknownNameError."""
+    """Return the clauses with most of these words, best first; raise if a word is in no clause."""
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -156,7 +156,7 @@ def clauses_with(word: str) -> tuple[Clause, ...]:
 
 
 def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
-    """Yield the id of each clause that contains any form of a word, with a relevance score."""
+    """Yield (id, score) for each clause with a form of `word`, searching reasons only if asked."""
     stem = stem_of(word)
     for clause in clauses() if _PLAIN.fullmatch(word) else ():
         weighed = zip(WEIGHTS, stems_in(clause), strict=True)

@@ -427,7 +427,7 @@ class Story:
 
     @property
     def record(self) -> ExpectedSearch:
-        """The search, of a defect or a finding, that gave the counterexample."""
+        """The search that gave the counterexample, with the result that is recorded for it."""
         return expected_search_for(self.found)
 
 

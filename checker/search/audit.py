@@ -210,7 +210,7 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
         str(each.argval)
         for function in _reachable_functions(rule)
         if isinstance(function, FunctionType)
-        for code in _code_objects(function.__code__)
+        for code in _code_and_nested_code(function.__code__)
         for each in dis.get_instructions(code)
         if each.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
         or (each.opname == "STORE_DEREF" and each.argval in function.__code__.co_freevars)
@@ -228,7 +228,7 @@ def snapshot_bytes(value: object) -> bytes:
 
 
 def _reachable_functions(rule: object) -> list[object]:
-    """Return a rule and all functions of the same package that it can call."""
+    """Return a rule and the functions and modules of its package that it uses, even indirectly."""
     package, found, waiting = _top_package_name(rule), [rule], [rule]
     while waiting:
         for _, value in _referenced_objects(waiting.pop()):
@@ -265,16 +265,16 @@ def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]
             continue
     yield from (("a default", value) for value in function.__defaults__ or ())
     yield from (function.__kwdefaults__ or {}).items()
-    names = {name for inner in _code_objects(code) for name in inner.co_names}
+    names = {name for inner in _code_and_nested_code(code) for name in inner.co_names}
     for name in sorted(names & function.__globals__.keys()):
         yield name, function.__globals__[name]
 
 
-def _code_objects(code: CodeType) -> Iterator[CodeType]:
+def _code_and_nested_code(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _code_objects(constant)
+            yield from _code_and_nested_code(constant)
 
 
 def _is_function_or_module(value: object) -> bool:
@@ -335,7 +335,7 @@ def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: 
 def _check_and_snapshot(
     model: Model, complaints: AuditErrors
 ) -> list[tuple[str, HeldObject, bytes]]:
-    """Record each model function that assigns outer variables; snapshot the mutables it reaches."""
+    """Report model functions that assign outer variables; snapshot every function's mutables."""
     found = []
     for who, function in _labelled_functions(model):
         for name in assigned_outer_names(function):
@@ -453,7 +453,7 @@ class _AuditWalk:
         )
 
     def _value_ids(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
-        """Return the ids of the values of the named state variables; None if one is unhashable."""
+        """Return the ids of `values`; None if one is unhashable or raises, which is recorded."""
         numbers = [
             self._try_value_id(who, name, value) for name, value in zip(names, values, strict=True)
         ]

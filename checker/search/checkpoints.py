@@ -73,7 +73,7 @@ def deep_hash(value: object, depth: int = 0, known: Known | None = None) -> str:
 
 
 def _describe_value(value: object, depth: int, known: Known) -> str:
-    """Return a string that identifies a value, or a function with the values it captures."""
+    """Return text that identifies a value, or a function with its captures; "..." if too deep."""
     if depth > DEEPEST:
         return "..."
     if isinstance(value, partial):
@@ -176,7 +176,7 @@ class Keeper:
         self._state = state
 
     def write_checkpoint(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
-        """Write a checkpoint of the search. Raises OSError; the last one then stays valid."""
+        """Write a checkpoint of the search. On OSError, the previous checkpoint stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
         if old is None:

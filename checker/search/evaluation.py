@@ -187,7 +187,7 @@ class Evaluation:
         )
 
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
-        """Check the states from `start` on, and return whether any invariant is broken."""
+        """Check invariants and goals from `start` on; return whether any violation is recorded."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.evaluate_new(layer) if not holds}
@@ -283,7 +283,7 @@ def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
 
 
 def _run_final_checks(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
-    """Run the checks that follow a search, and return their results; None if memory runs out.
+    """Run the final checks (progress only after a `whole` search); return None if out of memory.
 
     They repeat a sample of the rule calls, and check the progress goals.
     """
@@ -317,6 +317,7 @@ def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[Bo
 
 
 def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
+    """Return each invariant's report; it counts met preconditions only if nothing broke."""
     model = tables.model
     broken_steps = {breach.law for breach in tables.breaches}
     laws = [

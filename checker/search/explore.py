@@ -151,7 +151,7 @@ def _plain_state_limit(options: Options, begun: Search) -> int | None:
 
 
 def _subfolder(model: Model, options: Options) -> Path | None:
-    """Return the checkpoint subfolder for this model and symmetry setting, or None if unset."""
+    """Return the checkpoint subfolder for this model and symmetry; None if checkpoints are off."""
     if options.checkpoint is None:
         return None
     way = " up to symmetry" if options.symmetry else ""
@@ -201,7 +201,7 @@ def _run_compiled(
 
 
 def _try_compiling(begun: Search, options: Options, state: Checkpoint | None) -> "Compiled | None":
-    """Return a compiled search that continues the Python search `begun`.
+    """Return a compiled search that continues `begun`. With a checkpoint, raise if that fails.
 
     Returns None if the search must stay in plain Python.
     """

@@ -59,7 +59,7 @@ class EdgeArrays:
     """The edges of a graph as NumPy arrays, sorted by source state."""
 
     def __init__(self, starts: "array[int]", targets: "array[int]") -> None:
-        self.starts, self.targets = _int_array(starts), _int_array(targets)
+        self.starts, self.targets = _copy_to_numpy(starts), _copy_to_numpy(targets)
         self._compact = starts, targets
         self.states = len(starts) - 1
         self.sources = np.repeat(np.arange(self.states), np.diff(self.starts))
@@ -112,7 +112,7 @@ class EdgeArrays:
         """
         inside = _bool_array(region)
         core = self._trim_acyclic(inside)
-        found = _int_array(components(*self._compact, bytearray(core.tobytes())))
+        found = _copy_to_numpy(components(*self._compact, bytearray(core.tobytes())))
         alone = np.flatnonzero(inside & ~core)
         found[alone] = np.arange(alone.size) + (found.max(initial=-1) + 1)
         return found
@@ -181,7 +181,7 @@ def _bool_array(given: bytearray) -> Marks:
     return np.frombuffer(bytes(given), np.bool_).copy()
 
 
-def _int_array(given: "array[int]") -> Numbers:
+def _copy_to_numpy(given: "array[int]") -> Numbers:
     return np.frombuffer(given, np.int64).copy() if len(given) else np.zeros(0, np.int64)
 
 
@@ -263,7 +263,7 @@ class FairRuns:
     def _shortest_path(
         self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
     ) -> list[int]:
-        """Return a shortest path to the state `goal`, or one that is fair to `step`.
+        """Return a shortest path within `inside` to `goal`, or fair to `step`; empty if none.
 
         A path is fair to the step if it takes the step, or ends in a state where the step is
         disabled.
@@ -347,7 +347,7 @@ def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> Goa
 
 
 def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> Trace | None:
-    """Return a trace to a state with no way out in which a run may not end, or None."""
+    """Return a trace to a state that is not accepting and that no step leaves, or None."""
     accepted = graph.flags_where("the accepting states", accepting.accepts, accepting.reads)
     for state, may_rest in enumerate(accepted):
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
@@ -374,7 +374,7 @@ def _unreachable_trace(
 def _lasso_trace(
     graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
-    """Return a trace of a fair run that avoids the goal for ever where it is required, or None."""
+    """Return a trace of a fair run in which a required goal is never reached, or None."""
     avoiding = bytearray(not reached for reached in _goal_flags(graph, goal))
     lasso = FairRuns(graph).find_lasso(avoiding, owed)
     if lasso is None:

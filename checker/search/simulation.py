@@ -142,7 +142,7 @@ class WalkShrinker:
         return best
 
     def _remove_moves(self, run: list[Choice], size: int) -> list[Choice] | None:
-        """Return a shorter failing run, made by cutting out `size` consecutive moves, or None."""
+        """Within the replay budget, find a run that fails with `size` moves cut out; else None."""
         for start in range(0, len(run), size):
             shorter = self._replay([*run[:start], *run[start + size :]])
             if shorter is not None and len(shorter) < len(run):
@@ -311,7 +311,7 @@ class _RandomWalker:
         return found
 
     def _walk_to_violation(self, draws: random.Random, run: list[Choice]) -> FailingWalk | None:
-        """Take random steps, appending each to `run`; return the first violation, or None."""
+        """Append random steps to `run` until a violation (returned), a limit or a dead end."""
         self.walks += 1
         successors = self.monitor.successors
         row, step = self.monitor.tables.initial, None

@@ -106,7 +106,7 @@ class SymmetryGroup(NamedTuple):
 
 
 def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> SymmetryGroup:
-    """Return the group of all permutations that the declared symmetries generate."""
+    """Return the group that the declared symmetries generate; raise ModelError if too large."""
     names = len(declared[0].names) if declared else 0
     sizes = len(model.initial), len(model.steps), names
     nothing = tuple(tuple(range(size)) for size in sizes)
@@ -182,7 +182,7 @@ class ClosedTables(Tables):
             yield other, permute_ids(each.plan_for(reads, self.step_reads[other]), read_ids)
 
     def _intern_renamed(self, fresh: list[tuple[int, int]]) -> None:
-        """Give ids to all renamed copies of the new values.
+        """Give ids to all renamed copies of new values; raise if the symmetries disagree.
 
         `fresh` lists the new values, as pairs of a state variable and a value id.
         """
@@ -342,7 +342,7 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
 
 
 def _step_variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
-    """Return the indices of the variables that a step reads, writes, and its guard reads."""
+    """Return the variable indices of a step's reads, of its writes and of its guard's reads."""
     guard: Guard | None = tables.model.steps[step].guard
     guarded = tables.positions_of(guard.reads) if guard else ()
     return tables.step_reads[step], tables.step_writes[step], guarded
@@ -402,11 +402,11 @@ def _renamed_predicates(
             known[ids] = question.ask(ids)
         return known[ids]
 
-    def combine_over(carryings: Sequence[Carrying]) -> Callable[[Row], bool]:
+    def predicate_over_permutations(carryings: Sequence[Carrying]) -> Callable[[Row], bool]:
         return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in carryings)
 
     for parts, carryings in ways.items():
-        yield Property(parts, combine_over(carryings))
+        yield Property(parts, predicate_over_permutations(carryings))
 
 
 class SymmetricSearch(Search):
@@ -498,7 +498,7 @@ class SymmetricSearch(Search):
         return False
 
     def _has_step_inputs(self, row: Row, readings: frozenset[Reading]) -> bool:
-        """Return whether, in the state `row`, a step in `readings` reads the ids listed with it."""
+        """Return whether any (step, input ids) pair in `readings` occurs in the state `row`."""
         reads = self.tables.step_reads
         steps = {step for step, _ in readings}
         return any((step, tuple(row[part] for part in reads[step])) in readings for step in steps)

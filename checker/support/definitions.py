@@ -45,7 +45,7 @@ class Definition:
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Definition]]:
-    """Yield each definition in a list of statements, with its qualified name."""
+    """Yield each definition or import by qualified name; other statements by their first line."""
     for node in body:
         above = "".join(f"@{ast.unparse(each)} " for each in getattr(node, "decorator_list", ()))
         match node:

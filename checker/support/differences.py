@@ -61,7 +61,7 @@ def format_scalar(value: object) -> str:
 
 
 def shown(value: object, leaf: Callable[[object], str] = format_scalar) -> str:
-    """Format a value as a short string that is the same in every process.
+    """Format a value with all its members, as a string that is the same in every process.
 
     `leaf` formats the values that have no members.
     """

@@ -27,7 +27,7 @@ class Edit(NamedTuple):
 
 
 def _git(*arguments: str) -> str:
-    """Return the output of git in the running sources; nothing if they are not in a checkout."""
+    """Run git in this program's source folder and return its output; empty if git fails."""
     with suppress(OSError, subprocess.CalledProcessError):
         command = ["git", "--no-optional-locks", "-C", str(INSTALLED), *arguments]
         done = subprocess.run(command, capture_output=True, check=True)  # noqa: S603 - no shell
@@ -36,7 +36,7 @@ def _git(*arguments: str) -> str:
 
 
 def since_last_commit() -> list[Edit]:
-    """Return the edits of the running sources, in the files that git tracks."""
+    """Return the uncommitted edits in this program's tracked sources, except deleted files."""
     paths = _git("diff", "--name-only", "--relative", "-z", "HEAD", "--", *WATCHED).split("\0")
     found: list[Edit] = []
     for path in filter(None, paths):
@@ -51,7 +51,7 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
 
     Comments, docstrings, annotations and imports do not count.
     """
-    before, after = _definitions_in(old), _definitions_in(new)
+    before, after = _stripped_definitions(old), _stripped_definitions(new)
     for name, either in (before | after).items():
         was, now = before.get(name), after.get(name)
         is_import = isinstance(either.node, ast.Import | ast.ImportFrom)
@@ -66,7 +66,7 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
         yield Edit(name, path, line)
 
 
-def _definitions_in(source: str) -> dict[str, Definition]:
+def _stripped_definitions(source: str) -> dict[str, Definition]:
     return dict(definitions(parse_stripped(source, is_typed=False).body))
 
 
@@ -83,7 +83,7 @@ def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]
             dotted = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             module = import_module(f"malachi_model.{dotted}")
             edited = {each.name for each in edits if each.path == path}
-            for name, old in _definitions_in(_git("show", f"HEAD:./{path}")).items():
+            for name, old in _stripped_definitions(_git("show", f"HEAD:./{path}")).items():
                 if name.isidentifier() and not hasattr(module, name):
                     setattr(module, name, _evaluate(old.node, module)[name])
                     undo.callback(delattr, module, name)

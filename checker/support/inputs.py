@@ -92,7 +92,7 @@ def rereadable_path(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """Read a text file with LF line ends. Raises UnreadableError, also above `longest` bytes."""
+    """Read text, converting line ends to LF. Raises UnreadableError, also above `longest` bytes."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -141,7 +141,7 @@ def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, byt
 def read_batches(
     path: Path | io.RawIOBase, longest: int = LINE_BYTES, size: int = io.DEFAULT_BUFFER_SIZE
 ) -> Iterator[list[tuple[int, bytes]]]:
-    """Yield the numbered non-blank lines of a file or a stream, in batches of about `size` bytes.
+    """Yield numbered non-blank lines in batches of about `size` bytes. Raises UnreadableError.
 
     A line from a pipe is yielded without waiting for the next line.
     """
@@ -165,7 +165,7 @@ def read_batches(
 
 
 def open_as_utf8(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
-    """Return a reader of the file as UTF-8 with line feeds, and the file's first line."""
+    """Return a UTF-8 reader of the later lines, and the first line, up to `longest` + 1 bytes."""
     # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
     lone = LONE_RETURN.search(file.peek(), 0, longest)
     line = file.readline(lone.end() if lone else longest + 1)
@@ -208,7 +208,7 @@ class Utf8Stream(io.RawIOBase):
         return size
 
     def _convert(self, chunk: bytes) -> bytes:
-        """Convert the next chunk of the file. An empty chunk marks the end of the file."""
+        """Re-encode a chunk with LF newlines, saving any error. An empty chunk ends the file."""
         self._taken += len(chunk)
         try:
             text = self._decoder.decode(chunk, final=not chunk)
@@ -356,7 +356,7 @@ def refuse_constant(literal: str) -> NoReturn:
 
 
 def parse_float(literal: str) -> float:
-    """Parse a JSON float; return an integer for a whole one up to `EXACT`, such as `1.0`."""
+    """Parse a JSON float, as an int if whole and within `EXACT`; raise if it overflows."""
     number = float(literal)
     if isinf(number):
         raise UnreadableError(f"{literal[:SHOWN]} is too large a number")

@@ -42,7 +42,7 @@ def say(text: str, *, nl: bool = True) -> None:
 
 
 def flush_stdout() -> None:
-    """Flush standard output. Call this before slow work, so that the user sees the output."""
+    """Flush standard output, as before slow work; record an OSError instead of raising it."""
     if sys.stdout is None or OutputFailure.error is not None:
         return
     try:
@@ -61,7 +61,7 @@ def shorten_word(word: re.Match[str]) -> str:
 
 
 def complain(line: str, details: Iterable[str] = ()) -> None:
-    """Write a message and its details to standard error, shortening very long words."""
+    """Write a message, with very long words shortened, and its details to standard error."""
     if sys.stderr is None:
         return
     with suppress(OSError):
@@ -140,7 +140,7 @@ MARK = ".malachi-model"
 
 
 def write_file(path: Path, text: str, *, parents: bool = False) -> None:
-    """Write a text file; with `parents`, create its folder if that is missing.
+    """Write a text file, or raise CommandError; with `parents`, create its missing folder.
 
     Characters that UTF-8 cannot encode are escaped, since the text may come from other programs.
     """

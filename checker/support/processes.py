@@ -107,7 +107,7 @@ class _Worker(Generic[Task, Answer]):
         """The number of results that the worker has not sent yet."""
 
     def read_result(self) -> Iterator[tuple[int, Answer]]:
-        """Yield the next (index, result), or nothing at the end; re-raise a task's exception.
+        """Yield the worker's next (index, result), if any; re-raise a task's exception.
 
         Raises WorkerDiedError if it exited before it sent all its results.
         """
@@ -138,7 +138,7 @@ def _run_worker(
     pipe: int,
     mask: Iterable[int],
 ) -> None:
-    """Run the tasks, write each (index, result) to `pipe`, and exit without cleanup handlers."""
+    """Run the tasks, write each (index, result or exception) to `pipe`, and end the process."""
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         for index, task in zip(places, tasks, strict=True):

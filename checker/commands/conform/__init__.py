@@ -1,1 +1,1 @@
-"""`malachi-model conform`: tests a broker in any language against the reference."""
+"""`malachi-model conform`: tests a frontend in any language against the reference."""

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 def size_mismatch(scope: Scope, report: Report) -> str | None:
-    """Describe how a fully searched scope differs from its recorded size, or return None."""
+    """Describe how a complete, unreduced search differs from the recorded size, or return None."""
     if scope.size is None or report.is_reduced:
         return None
     if report.trace is not None or report.stopped_by is not None:
@@ -66,7 +66,7 @@ def recorded_mismatch(scope: Scope, report: Report) -> str | None:
 
 
 def applied_invariants(report: Report) -> set[str]:
-    """Return the names of the invariants whose precondition held in at least one case."""
+    """Return the names of all invariants but those whose precondition is known never to hold."""
     return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
 
 
@@ -85,7 +85,7 @@ def verdict_of(report: Report) -> str:
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
-    """Return the report as `holds` if the scope has no recorded size and no invariant broke.
+    """Turn `broken` into `holds` if the scope has no recorded size and no invariant broke.
 
     Such an ad hoc scope may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
@@ -97,7 +97,7 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a line for each invariant, known hole and goal, and each wrongly dead or live rule."""
+    """Yield lines for invariants, known holes, goals, and rules that wrongly fire or never do."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (
@@ -114,7 +114,7 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def with_findings(verdict: str, findings: Sequence[str]) -> str:
-    """Return a verdict with the known findings that occurred: `holds but for F6`."""
+    """Return the verdict; `holds` also names any known findings, as in `holds but for F6`."""
     return f"holds but for {', '.join(findings)}" if findings and verdict == "holds" else verdict
 
 
@@ -292,7 +292,7 @@ class BrokenInvariant:
 
 
 def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
-    """Return the broken invariants, sorted by harm and then by counterexample length."""
+    """Return each broken invariant with its shortest counterexample, invariants of harm first."""
     found: dict[str, list[tuple[int, int, Scope, Trace]]] = {}
     for index, (scope, report) in enumerate(searched):
         if report.trace is not None:
@@ -347,7 +347,7 @@ def wrap_sentence(text: str, indent: str = "") -> str:
 def recorded_change_lines(
     searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
 ) -> Iterator[str]:
-    """Yield the ways in which scopes, defects and findings differ from their recorded results.
+    """Yield how results differ from their recorded ones; a broken invariant can hide details.
 
     Unless `is_whole` is set, long lists are cut short.
     """
@@ -382,7 +382,7 @@ def recorded_change_lines(
 
 
 def change_messages(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how a scope differs from its recorded results; nothing if it has a counterexample."""
+    """Yield messages on changed results, goals and dead rules; none if a counterexample exists."""
     if report.trace is not None:
         return
     problem = recorded_mismatch(scope, report)
@@ -436,7 +436,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
-    """Yield a line that names the definitions edited since the last commit, led by `first`."""
+    """Yield a line naming up to `MOST` edited, uncommitted definitions; those in `first` lead."""
     found = sorted(edits.since_last_commit(), key=lambda each: each.name not in first)
     if found:
         places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]

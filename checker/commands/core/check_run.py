@@ -115,7 +115,7 @@ def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
 
 
 def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-    """Return the scopes with the named invariants removed from their checks."""
+    """Return the scopes without the named invariants. Raises an error for an unknown name."""
     from malachi_model.checker.model.defects.seeding import build_skipping, names_of  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
@@ -230,7 +230,7 @@ class CheckRun:
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
     def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
-        """Return, by kind, the names of the scopes, defects and findings that have no result."""
+        """Return, by kind, the scopes, defects, findings and random runs that have no result."""
         done = {scope.name for scope, _ in self.reports}
         found = {"scopes": [each.name for each in scopes if each.name not in done]}
         for kind in ("defect", "finding"):
@@ -347,7 +347,7 @@ class CheckRun:
             complain(said, check_report.first_violation_lines(*found))
 
     def should_check(self, scope: Scope) -> bool:
-        """Return whether to check a scope: not if it lacks a report and a violation cancels it."""
+        """Return whether to check a scope; a violation may cancel those not yet searched."""
         is_dropped = self.is_fail_fast or scope.name in self.overgrown
         return scope.name in self.ahead or not (is_dropped and self.is_broken)
 
@@ -375,7 +375,7 @@ class CheckRun:
             self.judge_random_runs(random_runs.sum_tallies(self.tallies))
 
     def judge_random_runs(self, tally: "Tally") -> "Sampled":
-        """Store and return the random runs' result; shrink a failing run and search it again."""
+        """Store and return the random runs' result; shrink any failure and confirm it by search."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         sampled = random_runs.Sampled(random_runs.REPAIRED, tally, tally.runs == len(self.seeds))
@@ -486,7 +486,7 @@ class CheckRun:
         return self.is_named
 
     def exit_code_for(self, scope: Scope, report: Report) -> Exit:
-        """Return the exit code for the search of one scope."""
+        """Return the exit code for one scope; BROKEN also if it differs from its saved results."""
         if report.verdict == "broken" or check_report.recorded_mismatch(scope, report) is not None:
             return Exit.BROKEN
         return Exit.UNFINISHED if report.verdict == "unfinished" else Exit.OK
@@ -526,7 +526,7 @@ class CheckRun:
         return self.searches.cached_report(job) or self.searches.run_job(job, run_search)
 
     def search_scope(self, scope: Scope, show: Show | None) -> Report:
-        """Search one scope, store its extra analyses in `seen`, and return its report.
+        """Search a scope or reuse its result; add to `seen` and `exits`, and return the report.
 
         Audit its model and find further counterexamples, if the user asked for that.
         """
@@ -653,7 +653,7 @@ class SymbolicRun(CheckRun):
     """For each scope that cannot be searched symbolically, the reason."""
 
     def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
-        """Return the scopes that can be searched symbolically; store the others in `refused`.
+        """Return the symbolic form of each scope that has one; store the others in `refused`.
 
         Raises CommandError if the user named one that cannot.
         """

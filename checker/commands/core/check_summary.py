@@ -99,5 +99,5 @@ def undecided_lines(searched: Searched) -> Iterator[str]:
 
 
 def not_searched_lines(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    """Yield a line each for the scopes, the defects and the findings that were not searched."""
+    """Yield a line for each kind in `names`, such as scopes, listing those not searched."""
     return (names_line(f"{kind} not searched: ", some) for kind, some in names.items())

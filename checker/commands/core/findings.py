@@ -158,7 +158,7 @@ def show_bug_or_hole(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> Non
 
 
 def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
-    """Print the run of each named finding, or with `is_whole` of each that the names select.
+    """Print the named findings' runs and a total; with `is_whole`, all that the names select.
 
     A finding whose result differs from the recorded one always gets a line.
     """
@@ -190,7 +190,7 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
 
 
 def show_plan(names: Sequence[str]) -> Exit:
-    """Print the repairs in the order in which to adopt them."""
+    """Print the repairs in order of adoption; raise CommandError if any name is given."""
     if names:
         raise CommandError("--plan lists all repairs, and takes no NAME")
     say("\n".join(plan_lines()))
@@ -198,7 +198,7 @@ def show_plan(names: Sequence[str]) -> Exit:
 
 
 def show_bug_report(names: Sequence[str]) -> Exit:
-    """Print the report on the one bug that is named; BROKEN if its run does no harm any more."""
+    """Print the report on the one named bug; return BROKEN if a search contradicts `today.toml`."""
     if len(names) != 1:
         raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
     if (bug := BUGS.get(names[0].lower())) is None:
@@ -233,7 +233,7 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Write each testable finding's run as an ExUnit test; BROKEN if `today.toml` is wrong."""
+    """Export testable findings to ExUnit, overwriting no file; BROKEN if `today.toml` is wrong."""
     tested = [each for each in statuses if each.promise]
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)
@@ -299,7 +299,7 @@ def status_json(status: Status) -> dict[str, object]:
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
     """Check that each finding's remedy removes it in all its scopes, and print the results.
 
-    The searches run on two cores, and stop at an interrupt.
+    The searches run on all cores, and stop at an interrupt.
     """
     tasks = [(finding, scope) for finding in chosen for scope in remedy_scopes(finding)]
     found, untried = output.run_in_parallel(

@@ -133,7 +133,7 @@ class Sampled:
         return {"sampled": content}
 
     def confirm(self, failure: Scope, folder: Path | None) -> Report:
-        """Search the scope of the failing run, and save its counterexample in `folder`, if any."""
+        """Confirm the failing run by a search, or raise; save the trace if `folder` is given."""
         report = search(model := failure.build())
         if report.trace is None:
             raise InternalError(f"no search confirms {failure.sentence}: {failure.command}")

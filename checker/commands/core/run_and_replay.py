@@ -1,4 +1,4 @@
-"""`malachi-model run` and `replay`: play case files, and check recorded calls of a broker."""
+"""`malachi-model run` and `replay`: play case files, and check recorded calls of a frontend."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -53,7 +53,7 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 def run_cases(
     paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
 ) -> JudgeOutcome:
-    """Run case files and folders. `copies` maps each pipe to a file with its content."""
+    """Run cases; export each to `folder`, if given. `copies` maps each pipe to its saved copy."""
     run = CaseRunner(folder)
     for path in find_case_files(paths, run):
         run.run_case(path, copies.get(str(path), path))
@@ -152,7 +152,7 @@ def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether a path is a folder; False if its name is too long for the system."""
+    """Return whether a path is a folder; False on any OSError, such as too long a name."""
     try:
         return path.is_dir()
     except OSError:
@@ -168,7 +168,7 @@ def printable_case_lines(path: Path, result: CaseResult, *, is_told: bool) -> It
 
 
 def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
-    """Yield a case's report lines, unshortened. `whole` is a phrase such as `3 of 5 steps`."""
+    """Yield a case's report lines at full width. `whole` is a phrase such as `3 of 5 steps`."""
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:
@@ -268,7 +268,7 @@ def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayRes
 
 
 def replay_lines(result: ReplayResult) -> Iterator[str]:
-    """Yield the differences that a replay found, then the counts."""
+    """Yield a replay's first `SHOWN` differences, its stale and known deviations, and counts."""
     for difference in result.differences[:SHOWN]:
         yield from map(cut_middle, difference.text().split("\n"))
     if len(result.differences) > SHOWN:

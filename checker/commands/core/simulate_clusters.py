@@ -71,7 +71,7 @@ class Simulating:
         return Sampled(protocol, total, total.runs == len(seeds) or (is_time_up and total.runs > 0))
 
     def _report(self, sampled: Sampled, folder: Path | None, form: Format, seconds: float) -> None:
-        """Print the result, with the shrunk failing run if there is one."""
+        """Print the result; shrink and show any failing run, and save it if `folder` is set."""
         tally, failure = sampled.tally, sampled.shrink_failure()
         trace = failure and sampled.confirm(failure, folder).trace
         verdict = "broken" if trace else "unbroken"

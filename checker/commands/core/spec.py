@@ -106,7 +106,7 @@ def spec_command(
 
 
 def table_of_contents() -> str:
-    """Return the table of contents: each page with its number of clauses, then all names."""
+    """Return the list of pages with clause counts, then all functions, commands and replies."""
     lines = ["# The specification", ""]
     for name in PAGES:
         count = sum(clause.chapter == name for clause in clauses())

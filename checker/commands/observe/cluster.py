@@ -109,7 +109,7 @@ class ClusterOptions:
 
     @property
     def names(self) -> list[str]:
-        """The name of the implementation that runs each frontend."""
+        """The name of each frontend's implementation. Raises CommandError for a bad --frontends."""
         first = OWN if self.argv or self.config else "reference"
         listed = (self.frontends or f"{first},{first},reference").split(",")
         names = [each.strip() for each in listed]
@@ -281,7 +281,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
 
 
 def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
-    """Parse a comma-separated list of `known` names. None gives all names, and "none" no name."""
+    """Parse comma-separated `known` names, or raise. None gives all; the word "none" is skipped."""
     names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
     for name in names:
         if name not in known:
@@ -388,7 +388,7 @@ def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]
 
 
 def should_stop(asked: ClusterOptions, campaign: Campaign) -> bool:
-    """Return whether to stop playing seeds, because a mismatch has broken a promise to clients."""
+    """Return whether to stop: a mismatch broke a promise to clients, and `keep_going` is off."""
     return campaign.damage is Damage.PROMISE and not asked.keep_going
 
 
@@ -442,7 +442,7 @@ class SeedJob:
 def play_on_workers(
     asked: ClusterOptions, address: str, campaign: Campaign, show: Show | None
 ) -> None:
-    """Play the ranges of seeds on a Dask scheduler's workers, and merge the results in order."""
+    """Play seeds on Dask workers and merge the results into `campaign`, until `should_stop`."""
     from malachi_model.checker.tools.distribution.scheduler import connect_scheduler  # noqa: PLC0415 - rarely needed
 
     tasks = [SeedJob(asked, campaign.shape, each) for each in asked.ranges]
@@ -484,7 +484,7 @@ def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None
 def build_report(
     asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds; unless `is_hurried`, shrink and save failures shown fully."""
+    """Return the report on all seeds; unless `is_hurried`, it may also shrink and save failures."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10

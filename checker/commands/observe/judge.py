@@ -178,7 +178,7 @@ def is_folder(path: Path) -> bool:
 
 
 def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[FileGroup]:
-    """Detect the kind of each file, and return the groups of files that are judged together."""
+    """Detect each file's kind and group those judged together; raise if a log is given twice."""
     paths = list(map(Path, arguments))
     has_repeats = len({*paths}) < len(paths)
     repeated = {each for each in paths if paths.count(each) > 1} if has_repeats else ()
@@ -209,7 +209,7 @@ def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -
 
 
 def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
-    """Yield the .toml and .jsonl files below a folder as groups to judge.
+    """Yield the .toml and .jsonl files below a folder as groups to judge; logs are refused.
 
     A file that cannot be judged gives a group with an error message.
     """
@@ -302,7 +302,7 @@ def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Jud
 
 
 def with_heading(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
-    """Return the outcome with the files' kind added to its JSON, and as a text heading."""
+    """Return the outcome with the files' kind in its JSON, and a heading above its text."""
     return replace(
         outcome,
         content=lambda: {"kind": group.kind, **outcome.content()},
@@ -326,7 +326,7 @@ def show_empty_report(groups: Sequence[FileGroup], options: Mapping[str, Any]) -
 def judge_and_show_all(
     groups: Sequence[FileGroup], options: Mapping[str, Any], form: Format
 ) -> Exit:
-    """Judge each group and print its report; in JSON, one object that holds all reports."""
+    """Judge each group, print the reports (as one object in JSON), and return the worst exit."""
     entries: list[dict[str, object]] = []
     exits, is_interrupted, reports = [], False, 0
     unjudged: list[Input] = []

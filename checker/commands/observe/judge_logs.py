@@ -37,7 +37,7 @@ def judge_logs(
     allow_harm: bool,
     repairs: Sequence[str],
 ) -> JudgeOutcome:
-    """Merge event logs by time, and find the events that the specification does not allow.
+    """Merge event logs by time, and report the first forbidden event, or more with `is_all`.
 
     `streams` has the content of each pipe that is already open. Raises CommandError.
     """
@@ -118,7 +118,7 @@ def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:
 def anomaly_lines(
     path: Path | None, traced: list[TracedAnomaly], total: int, *, is_judged: bool
 ) -> Iterator[str]:
-    """Yield each traced anomaly with its cause, then how many of the `total` were not traced."""
+    """Yield each traced anomaly with its cause, then a count of the rest, or `no anomaly`."""
     for anomaly, cause, text in traced:
         yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
         yield f"  cause: {cause or 'unknown'}: {text}"

@@ -182,7 +182,7 @@ def server_tls_context(cert: Path, key: Path | None) -> ssl.SSLContext:
 
 
 def run_live_test(asked: LiveOptions) -> Exit:
-    """Run clients against a cluster, judge their history, and write the reports."""
+    """Run clients on a cluster, judge their history, write reports; raise if the run had errors."""
     asked.check_consistency()
     settings = asked.run_settings()
     run: Run = partial(_test_demo, asked, settings)
@@ -293,7 +293,7 @@ def serve_demo(
     cert: Path | None,
     key: Path | None,
 ) -> Exit:
-    """Serve a simulated cluster, and print its addresses; return when it is interrupted."""
+    """Serve a simulated cluster and print its addresses; stop on an interrupt or a node's crash."""
     if key and not cert:
         raise CommandError("--key needs --cert")
     login = None if user is None else (user, password_from_env())
@@ -303,7 +303,7 @@ def serve_demo(
     )
 
     async def serve_until_interrupted() -> None:
-        """Start the demo cluster, print its addresses, and wait."""
+        """Start the demo cluster, print its addresses, and wait for an interrupt or a crash."""
         async with servers.running_demo(wanted) as demo:
             output.say(" ".join(map(str, demo.addresses)))
             output.flush_stdout()

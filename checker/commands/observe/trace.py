@@ -57,7 +57,7 @@ class EventLogFile:
         self._events: set[bytes] = set()
 
     def write(self, lines: bytes) -> None:
-        """Write and count complete lines, unbuffered. The first call opens the file."""
+        """Write and count lines, unbuffered. The first call opens the file and prints a notice."""
         try:
             if self._file is None:
                 target = os.dup(sys.stdout.fileno()) if self._path == Path("-") else self._path

@@ -86,7 +86,7 @@ def print_theorem(verdict: str, asked: ProofSetup, defect: str | None) -> None:
 
 
 def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
-    """Print which functions of the reference the proof ran."""
+    """Print how many of the reference's functions the proof ran; if verbose, list them all."""
     ran, left = (_group_by_module(functions[each]) for each in ("ran", "not_run"))
     total, untouched = sum(map(len, functions.values())), ", ".join(sorted(left.keys() - ran))
     said = f"it ran {len(functions['ran'])} of the {total} functions of the reference"
@@ -100,7 +100,7 @@ def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: b
 
 
 def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
-    """Print why proof steps fail: a known hole where one explains it, or else a counterexample."""
+    """Print known holes, then a counterexample per unexplained step (all with `shows_all`)."""
     holes = explaining_holes(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])

@@ -110,7 +110,7 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
 
 
 def selected_mutants(plan: Plan) -> list[Mutant]:
-    """Return the mutants whose names the user selected."""
+    """Return the mutants that the user selected by name or prefix; all if none is named."""
     return [mutant for mutant in all_mutants(plan) if mutation_run.is_selected(mutant, plan.names)]
 
 
@@ -135,14 +135,14 @@ def exit_code_for(result: mutation_run.MutantScore) -> Exit:
 
 
 def is_conclusive(result: mutation_run.MutantScore) -> bool:
-    """Return whether a mutant was killed, or else none raised and none is a new survivor."""
+    """Return False if no mutant was killed and some raised or newly survived; otherwise True."""
     return bool(result.with_verdict("killed")) or not (
         result.with_verdict("raised") or result.new_survivors()
     )
 
 
 def print_score(result: mutation_run.MutantScore) -> None:
-    """Print the surviving mutants, then a row for each module, then the totals."""
+    """Print the surviving mutants, a row for each module, the totals, and any problems."""
     reasons = result.survivor_reasons()
     for mutant in result.with_verdict("survived"):
         say(f"{mutant.name}  reference/{mutant.page.name}.py:{mutant.line}")

@@ -177,7 +177,7 @@ class SharedRun(check_run.CheckRun):
         return split_search(acts, total)
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Store this shard's share of the work, and return the scopes that it searches.
+        """Store this shard's share of the work and return its scopes; raise if it gets no work.
 
         The scopes, or their parts, are dealt out largest first, and then the defects and findings.
         """
@@ -299,7 +299,7 @@ class SharedRun(check_run.CheckRun):
     # Parts
 
     def find_or_search(self, scope: Scope, show: Show | None) -> Report:
-        """Return a scope's report; if its search is split, search the parts and merge them."""
+        """Return a scope's report, merging its parts if split. Raises CommandError if none ran."""
         parts = self.split.get(scope.name)
         if parts is None:
             return check_run.CheckRun.find_or_search(self, scope, show)

@@ -1,4 +1,4 @@
-"""A small standalone broker that speaks version 1 of the conformance protocol.
+"""A small standalone frontend that speaks version 1 of the conformance protocol.
 
 It has the calls of the profiles (groups of calls) core, plan, roll and reshape. The file imports
 nothing from this project: copy it, and replace the small broker with yours. It hashes keys and
@@ -171,7 +171,7 @@ def say(message: Message) -> None:
 
 
 Call = Callable[[Any, Message, Effects], tuple[Any, Any]]
-"""A function that takes a broker, arguments and effects, and returns the new broker and a reply."""
+"""A function from a frontend, arguments and effects to the new frontend and a reply."""
 
 
 def serve(
@@ -180,9 +180,9 @@ def serve(
     shown: Callable[[Any], Message | Written],
     loaded: Callable[[Message], Any] | None = None,
 ) -> None:
-    """Serve messages until `bye`. `shown` gives a frontend's state; `loaded` builds a frontend.
+    """Serve until `bye` or an unknown message. `shown` encodes a frontend; `loaded` decodes one.
 
-    Brokers are immutable, so a fork only stores the same broker under a second name.
+    Frontends are immutable, so a fork only stores the same frontend under a second name.
     """
     brokers: dict[str, Any] = {}
     for line in sys.stdin.buffer:
@@ -448,7 +448,7 @@ def place_replicas(broker: Broker, segment_id: Any, effects: Effects) -> Any:  #
 
 
 def with_at_least(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
-    """Return a copy of a dict of numbers with the value of `key` raised to at least `floor`."""
+    """Return `entries` if `key` has at least the value `floor`, else a copy with that value."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
@@ -459,7 +459,7 @@ def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: 
 
 
 def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
-    """Return the frontend with its view's active segment cached as the range's head.
+    """Return the frontend with its view's active segment as head; its next offset may move up.
 
     Return None if the view lists no active segment that has replicas.
     """
@@ -592,7 +592,7 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
 
 
 def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Reserve offsets for the records in each range. If one range fails, reserve nothing."""
+    """Reserve offsets in each range, opening segments as needed; on any error, reserve none."""
     groups = route_records(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
@@ -625,7 +625,7 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
     """Return the frontend after it learns that someone else sealed a segment at `end`.
 
-    Nothing changes unless the broker appends to that segment or is due to fence it.
+    Nothing changes unless the frontend appends to that segment or is due to fence it.
     """
     head, roll = broker.heads.get(range_id), broker.rolling.get(range_id)
     is_head = head is not None and head["id"] == segment_id
@@ -649,7 +649,7 @@ def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Messa
 def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
     """Return the frontend after a segment is sealed: the range's next offset is now `end`.
 
-    The broker no longer appends to that segment, and no longer has to roll it.
+    The frontend no longer appends to that segment, and no longer has to roll it.
     """
     heads = drop_entry(broker.heads, range_id, "id", segment_id)
     rolling = drop_entry(broker.rolling, range_id, "segment_id", segment_id)
@@ -665,9 +665,9 @@ def drop_roll(broker: Broker, roll: Message) -> Broker:
 
 
 def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Seal a segment in the control plane, with the end and size that its fence returned.
+    """Seal a segment with its fence's end and size; a segment already sealed keeps its length.
 
-    If that fails, the broker stays unchanged.
+    If that fails, the frontend stays unchanged.
     """
     roll = args["roll"]
     range_id, segment_id = roll["range_id"], roll["segment_id"]
@@ -695,7 +695,7 @@ def is_sealed(broker: Broker, segment_id: Any) -> bool:  # noqa: ANN401 # an id
 
 
 def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Seal a segment after its fence; only drop the roll if the segment is sealed or gone."""
+    """Seal a segment after its fence; if it is already sealed or gone, just drop the roll."""
     if is_sealed(broker, args["roll"]["segment_id"]):
         return drop_roll(broker, args["roll"]), OK
     recorded, reply = record_seal(broker, args, effects)
@@ -718,7 +718,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Add a pending roll for each given segment that is still open, unless its range has one."""
+    """For each given open segment, reserve its number, and add a roll unless its range has one."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
         is_open = segment["state"] == "active" and segment["replica_set"]
@@ -730,9 +730,9 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the roll (the request for a fence) that would close a range's open segment.
+    """Return the roll (fence request) for a range's open segment, if it has one with replicas.
 
-    That is the active segment in the view, or else the segment that the broker has cached.
+    That is the active segment in the view, or else the segment that the frontend has cached.
     """
     range_id = args["range"]
     listed = active_segment(broker.view, range_id)
@@ -766,9 +766,9 @@ def range_awaiting_fence(broker: Broker, args: Message, _effects: Effects) -> tu
 
 
 def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Raise a range's next offset past the last offset that the primary reported.
+    """Raise the frontend's next offset in a range past the last one that the primary reported.
 
-    Nothing changes unless the report is about the segment to which the broker appends.
+    Nothing changes unless the report is about the segment to which the frontend appends.
     """
     head = broker.heads.get(args["range"])
     if head is None or head["id"] != args["segment"]:
@@ -938,7 +938,7 @@ def forget_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Brok
 
 
 def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Stop using a segment that someone else has sealed, and continue at its end."""
+    """Stop using a segment that another has sealed; continue at its end unless already past it."""
     return learn_of_seal(broker, args["range"], args["segment"], args["end_offset"]), OK
 
 

@@ -80,7 +80,7 @@ def adapter_command(config: pytest.Config) -> tuple[str, ...]:
 
 
 def read_settings(path: Path | None, adapter: tuple[str, ...]) -> ConformSettings:
-    """Read the settings from a file; a given `adapter` overrides its own. Raises CommandError."""
+    """Read a file's settings; a given `adapter` replaces the file's. Raises CommandError."""
     found: dict[str, Any] = {} if path is None else read_configuration(path)
     if adapter:
         found = {**found, "argv": adapter, "address": None, "folder": None}
@@ -127,7 +127,7 @@ class ScenarioPlayer:
         self._trouble: ScenarioFailure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
-        """Return the adapter's `Welcome`, starting it if needed; a failed start is re-raised."""
+        """Return the adapter's `Welcome`; start the adapter once, and re-raise if that failed."""
         if self._trouble is None:
             try:
                 return self._bench.welcome()
@@ -140,7 +140,7 @@ class ScenarioPlayer:
         raise self._trouble
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
-        """Play a scenario, or skip its test; return its result and the adapter's name and level."""
+        """Play a scenario unless it needs another hash; return result, adapter name and level."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")

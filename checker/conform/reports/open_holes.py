@@ -1,4 +1,4 @@
-"""Reports which holes of the protocol a broker still has, and which repairs it must have."""
+"""Reports which holes of the protocol a frontend still has, and which repairs it must have."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
@@ -44,7 +44,7 @@ UNKNOWN: Mapping[Seen | None, str] = {
 
 
 class HoleVerdict(NamedTuple):
-    """Whether one hole is open, closed or not visible in the tested broker, and why."""
+    """Whether one hole is open, closed or not visible in the tested frontend, and why."""
 
     hole: str
     status: Status
@@ -52,15 +52,15 @@ class HoleVerdict(NamedTuple):
 
 
 def hole_verdicts(found: ProbeResults) -> tuple[HoleVerdict, ...]:
-    """Return a verdict for each hole: open, closed or not visible in the tested broker."""
+    """Return a verdict for each hole: open, closed or not visible in the tested frontend."""
     return tuple(_decide_hole(cause, found) for cause in HOLES)
 
 
 def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
-    """Decide whether a hole is open, closed or not visible in the tested broker.
+    """Decide whether a hole is open, closed or not visible in the tested frontend.
 
-    It is open if the broker lacks a repair that the hole needs, and closed if the broker was seen
-    to have them all.
+    It is open if the frontend lacks a repair that the hole needs, and closed if the frontend was
+    seen to have them all.
     """
     lacking, unknown, had = [], [], []
     for repair in with_dependencies(cause.repairs):
@@ -88,9 +88,9 @@ def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
 
 
 def _remaining_findings(cause: Hole, found: ProbeResults) -> Iterator[str]:
-    """Yield a note for each finding of this hole that remains although the hole is closed.
+    """Yield a note for each reachable finding of a closed hole that needs further repairs.
 
-    Such a finding also needs a repair of another hole, and the broker did not show that repair.
+    Such a finding also needs a repair of another hole, and the frontend did not show that repair.
     """
     for status in map(STATUSES.__getitem__, cause.variants):
         lacking = [each for each in status.repairs if each not in found.repairs]
@@ -106,7 +106,7 @@ def _probes_of(repair: str, cause: Hole) -> list[RepairProbe]:
 
 
 def hole_lines(found: ProbeResults) -> Iterator[str]:
-    """Yield a report line for each hole that says whether the broker has closed it.
+    """Yield a line of totals, then a line per hole that says whether the frontend closed it.
 
     Yield a single line if none of the scenarios that detect repairs could be played.
     """

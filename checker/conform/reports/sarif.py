@@ -47,7 +47,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 
 
 def sarif_report(summary: Summary) -> str:
-    """Return the SARIF report of a run as JSON text."""
+    """Return the SARIF report of a run as JSON text, with at most `MOST` causes of failure."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
     rules = sorted({*map(rule_id_of, wrong), *lacking})
@@ -66,7 +66,7 @@ def sarif_report(summary: Summary) -> str:
 
 
 def sarif_invocation(summary: Summary) -> dict[str, object]:
-    """Return the SARIF invocation: how the run ended, and how far it got if interrupted."""
+    """Return the SARIF invocation: how the run ended, and any interruption or omitted results."""
     left_out = len(summary.causes) - MOST
     said = [{"level": "error", "message": {"text": escape_text(summary.stop_message)}}]
     cut = [{"level": "warning", "message": {"text": f"{left_out:,} more results are left out"}}]
@@ -76,7 +76,7 @@ def sarif_invocation(summary: Summary) -> dict[str, object]:
 
 
 def rule_id_of(group: FailureGroup) -> str:
-    """Return the SARIF rule id for a group of failures: the broken clause, or the outcome."""
+    """Return a group's SARIF rule id: clause, outcome, or `UNEXPECTED` for an unexpected pass."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome

@@ -149,7 +149,7 @@ CRASHES = 3
 MENDED = "Take the entry off the list, or let --write-known write the list again."
 """The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
-"""The outcomes that are neither a pass nor a failure of the broker."""
+"""The outcomes that are neither a pass nor a failure of the frontend."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +198,7 @@ class FailureGroup:
 
     @property
     def clause(self) -> str:
-        """The clause that most failures of this cause break; empty if they concern no clause."""
+        """The clause of the known mistake, else the one that most failures break, else empty."""
         if self.mistake is not None and self.mistake.clause:
             return self.mistake.clause
         named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
@@ -310,11 +310,11 @@ class Summary:
     unmatched: tuple[str, ...] = ()
     """The options that match no scenario, such as `--only roll-typo`."""
     repairs: tuple[str, ...] = ()
-    """The repairs that the user required of the broker."""
+    """The repairs that the user required of the frontend."""
     probed: ProbeResults | None = None
     """The results of the scenarios that detect repairs; None if the run reports no holes."""
     hashes: tuple[SharedDefect, ...] = ()
-    """The defects found if the broker declares Erlang's `phash2` but uses another hash."""
+    """The defects found if the frontend declares Erlang's `phash2` but uses another hash."""
     listed: tuple[known_failures.KnownFailure, ...] = ()
     """The entries of the user's list of known failures."""
 
@@ -340,7 +340,7 @@ class Summary:
 
     @property
     def untested(self) -> tuple[CheckedResult, ...]:
-        """The results that are undecided, because the adapter lacks what they need."""
+        """The results that are unsupported or inconclusive, and were not expected to be."""
         return tuple(each for each in self.weighed if exit_code_of(each) is Exit.UNDETERMINED)
 
     @property
@@ -376,7 +376,7 @@ class Summary:
 
     @property
     def counts(self) -> Mapping[str, int]:
-        """The number of results with each outcome, in the order of `OUTCOMES`."""
+        """The number of results with each outcome that occurred, in the order of `OUTCOMES`."""
         found = Counter(each.result.outcome for each in self.weighed)
         return {outcome: found[outcome] for outcome in OUTCOMES if found[outcome]}
 

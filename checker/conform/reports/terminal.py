@@ -164,7 +164,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 
 
 def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield a line per clause that a scenario tests, if the broken clause `found` is another."""
+    """Yield a line per tested clause, if a clause `found` broke that is not among them."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 

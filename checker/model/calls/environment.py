@@ -478,7 +478,7 @@ def drop_segment(world: Backend, segment_id: SegmentId) -> Backend:
 
 
 def log_at(world: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-    """Return a broker's log of a segment (by default the primary's), or None if it has none."""
+    """Return the log on `broker`; the primary's if none is named or copies are not tracked."""
     held = world.copies.get(segment_id)
     if held is None or broker is None:
         return world.logs.get(segment_id)

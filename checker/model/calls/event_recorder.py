@@ -105,7 +105,7 @@ class Recorder(_Base):
         return self.add("restart", {}, front, self.rules.restart(front, view))
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
-        """[RFR-29] Seed each range from its primary's end offset, recording an event for each."""
+        """[RFR-29] Seed each range from its end offset, or as unrecovered; record each call."""
         for each in ends:
             (range_id, seq), end = each
             args: dict[str, object] = {"range": range_id, "min_seq": seq + 1}

@@ -65,11 +65,11 @@ class Callbacks:
         return kind in self._functions
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
-        """Send a command to the control plane."""
+        """Send a command to the control plane, and append it with its answer to `made`."""
         return self._call_and_log("command", asked)
 
     def replicate(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
-        """Send a batch to its primary."""
+        """Send a batch to its primary, and log the request with its answer."""
         return self._call_and_log("replicate", asked)
 
     def read(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
@@ -95,7 +95,7 @@ Make = Callable[[Call, Frontend, Arguments, Callbacks], Answered]
 def run_call(
     rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Make a call using its function in `rules`, and return the new frontend and the reply."""
+    """Make a call, by its function in `rules` if it has one; return the new frontend and reply."""
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
     given = [args[name] for name in made.arguments if name in args]
@@ -126,7 +126,7 @@ def intercept_calls(rules: Rules, make: Make) -> Rules:
 
 
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Return `rules`, changed to give `listener` each call's `Event`, without a frontend's name."""
+    """Return `rules` that pass each call's `Event` to `listener`; the event names no frontend."""
 
     def run_unobserved(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks
@@ -148,11 +148,11 @@ def _forwarding_rule(made: Call, make: Make) -> Function:
     names, kinds, none = tuple(made.arguments), [kind for _, kind in made.callbacks], Callbacks({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
-    def forward_to_make(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+    def call_with_named_arguments(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])
         effects = Callbacks(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
         return made.join_result(*make(made, front, args, effects))
 
-    return forward_to_make
+    return call_with_named_arguments

@@ -276,7 +276,7 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
     names, kinds = tuple(call.arguments), [kind for _, kind in call.callbacks]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Run the call through all its wrappers."""
+        """Run the call through all its wrappers. A call that has no reply answers `Ok`."""
 
         def run_original(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
             """Run the original call, with the arguments and effects that the wrappers pass on."""

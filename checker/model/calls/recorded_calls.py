@@ -257,7 +257,7 @@ def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]
 
 
 def read_frontend(term: Term, running: Frontend) -> Frontend:
-    """Decode a recorded frontend.
+    """Decode a recorded frontend; `guessed`, `durable` and `closed` are left empty.
 
     Its options, and the fields that recordings omit, come from `running`, the reference's frontend
     in the replay.

@@ -373,7 +373,7 @@ MOVES = (commands.ExtractTopic, commands.InsertTopic)
 
 
 def _command_codec() -> Codec[Command]:
-    """Return the codec that writes a command as an array: its tag, then its arguments."""
+    """Return the codec of commands as [tag, *arguments]. A topic's move cannot be decoded."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
     parts = {tag: field_codecs(kind, *field_names(kind)) for tag, kind in shown.items()}
     tags = {kind: tag for tag, kind in shown.items()}

@@ -512,7 +512,7 @@ class Rules(Calls):
 
 
 def with_changes(rules: Rules, changes: Changes) -> Rules:
-    """Return a copy of `rules` in which each function in `changes` wraps the rule of its name."""
+    """Return `rules` changed by name: a function wraps its rule, any other value replaces it."""
     found: dict[str, Any] = {"around": rules.around}
     for name, change in changes.items():
         if name in COMPOSITE:

@@ -32,7 +32,7 @@ assert "view" not in UNREAD, "the source of the reference is installed"
 
 
 def unread_field_lines() -> Iterator[str]:
-    """Yield a line for each field that no rule reads, but that tells states apart."""
+    """Yield a line for each `Frontend` field that no rule reads, but that tells states apart."""
     for name in (each.name for each in fields(Frontend) if each.name in UNREAD and each.compare):
         yield (
             f"No rule reads Frontend.{name}: it adds states, but no behaviour."

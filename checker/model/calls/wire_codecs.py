@@ -93,7 +93,7 @@ def named_codec(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Code
 
 
 def memoize(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value], Form]:
-    """Wrap a function so that its result is cached by the identity of its argument.
+    """Wrap a function to cache results by argument identity; the cache is cleared when full.
 
     The cache keeps the argument alive, so that its id cannot be reused.
     """
@@ -122,7 +122,7 @@ def cached_by_identity(codec: Codec[Value]) -> Codec[Value]:
     terms: dict[int, tuple[Value, Term]] = {}
     values: dict[int, tuple[Value, Term]] = {}
 
-    def encode(value: Value) -> Term:
+    def encode_with_cache(value: Value) -> Term:
         known = terms.get(id(value))
         if known is not None:
             return known[1]
@@ -133,11 +133,11 @@ def cached_by_identity(codec: Codec[Value]) -> Codec[Value]:
         terms[id(value)] = values[id(term)] = value, term
         return term
 
-    return Codec(encode, cached_reader(values, codec.decode), codec.schema, codec.name)
+    return Codec(encode_with_cache, cached_reader(values, codec.decode), codec.schema, codec.name)
 
 
 def cached_by_value(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that equal values, such as frequent ids, are encoded only once."""
+    """Wrap a codec so that it caches recently encoded values, for both encoding and decoding."""
     write = codec.encode
     values: dict[int, tuple[Value, Term]] = {}
 

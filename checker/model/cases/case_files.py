@@ -433,7 +433,7 @@ def _expectation_lines(expected: Mapping[str, terms.Term]) -> Iterator[str]:
 
 
 def toml_value(term: terms.Term) -> str:
-    """Format a JSON value as a TOML value on one line."""
+    """Format a JSON value as a TOML value on one line; None becomes `{none = true}`."""
     match term:
         case None:
             return "{none = true}"

@@ -1,7 +1,7 @@
-"""Converts a trace found by the search into calls that can be replayed on a broker.
+"""Converts a trace found by the search into calls that can be replayed on a frontend.
 
 The answers come from running these calls on the unchanged reference. So for the trace of a defect,
-the recording shows what a correct broker would answer.
+the recording shows what a correct frontend would answer.
 """
 
 from collections.abc import Iterator

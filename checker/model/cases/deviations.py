@@ -1,7 +1,7 @@
-"""The table of the known ways in which a recorded broker differs from the reference.
+"""The table of the known ways in which a recorded frontend differs from the reference.
 
 Each entry (a deviation) names the violated clause, the call, the first field that differs, and the
-rule that the broker follows instead. An entry explains a mismatch if the reference, run with that
+rule that the frontend follows instead. An entry explains a mismatch if the reference, run with that
 rule, gives the recorded result. Any other mismatch stays unexplained.
 
 The table also lists the recordings that it was derived from, with their numbers of calls.
@@ -28,7 +28,7 @@ from malachi_model.spec.clauses import clause_of
 class Undiminished(int):
     """An integer that subtraction does not change.
 
-    It imitates a broker that does not reduce a page's record limit while it fills the page.
+    It imitates a frontend that does not reduce a page's record limit while it fills the page.
     """
 
     def __sub__(self, _used: int) -> "Undiminished":
@@ -43,7 +43,7 @@ def read_with_full_limit(turn: CallContext, args: Mapping[str, Any]) -> object:
 def read_without_waiting(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `read_consume` like a frontend that does not wait for ancestor ranges to recover.
 
-    That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
+    That frontend assumes that an unrecovered ancestor ends at the ancestor's offset counter.
     """
     front = turn.front
     turn.front = replace(front, unrecovered=front.unrecovered & {args["range"]})
@@ -78,7 +78,7 @@ class DeviationsError(terms.MalformedError):
 
 @dataclass(frozen=True, slots=True)
 class Deviation:
-    """One known way in which a broker deviates from the reference."""
+    """One known way in which a frontend deviates from the reference."""
 
     name: str
     clause: str
@@ -86,9 +86,9 @@ class Deviation:
     path: str
     """The path of the first value in which the call differs, without indices in brackets."""
     rule: str
-    """The rule that the broker follows instead of the clause. `RULES` has code for it."""
+    """The rule that the frontend follows instead of the clause. `RULES` has code for it."""
     reason: str
-    """Why the broker is wrong here, and not the reference."""
+    """Why the frontend is wrong here, and not the reference."""
     seen_in: str = ""
     """Where this behaviour was observed, if none of the table's recordings shows it."""
     shared_by: str = ""
@@ -105,7 +105,7 @@ class Deviations:
     """The table of the known ways in which one implementation differs from the reference."""
 
     implementation: str
-    """The broker's name, as in the headers of the recordings that the table was derived from."""
+    """The frontend's name, as in the headers of the recordings that the table was derived from."""
     recordings: Mapping[str, int]
     """The recordings that the table was derived from, with the number of calls in each."""
     kinds: tuple[Deviation, ...]

@@ -204,7 +204,7 @@ class CallSpec:
 def do_call(
     turn: CallContext, entry: CallSpec, terms: dict[str, Term], way: Run | None = None
 ) -> Term:
-    """Make a call with encoded arguments, updating `turn`; return the encoded reply.
+    """Make a call, updating `turn`; return the encoded reply. Raises MalformedError.
 
     `way`, if given, runs the call in place of the reference. The reference should never raise, so
     an exception is returned as a reply, which then shows as a mismatch.
@@ -231,7 +231,7 @@ def parse_open_options(
     placement_policy: str | None = None,
     journal: bool | None = None,
 ) -> tuple[Options, bool]:
-    """Return the options to open a frontend with, and whether it should keep a journal.
+    """Return a frontend's options and journal flag. `brokers` counts as empty if not a list.
 
     [PLC-13] Any placement policy other than `soft` counts as `hard`.
     """
@@ -488,7 +488,7 @@ class CaseCaller:
         self.is_shown = True
         """Whether to encode and keep the state after each call.
 
-        Conformance scenarios for brokers do not need it.
+        Conformance scenarios for frontends do not need it.
         """
 
     def call(
@@ -534,7 +534,7 @@ class CaseCaller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> MadeCall:
-        """Return a `MadeCall` for an action that bypassed `self.call`; `called` is unchanged."""
+        """Return a `MadeCall` for an action that bypassed `self.call`, without recording it."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)

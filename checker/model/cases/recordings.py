@@ -281,7 +281,7 @@ def injected_answers(call: CallLine) -> dict[str, Term]:
 
 
 def _fault_answers(fault: Term) -> Term:
-    """Convert a recorded fault to a case's answer; to a list of answers if it hits one request."""
+    """Convert a recorded fault to a case's answer; with `at`, list that many `ok`s before it."""
     if not isinstance(fault, dict):
         return {"error": fault}
     answer: dict[str, Term] = {key: fault[key] for key in ("error", "reply", "tag") if key in fault}

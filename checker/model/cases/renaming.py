@@ -50,7 +50,7 @@ def _find_key_at_position(position: int, length: int, keyspace_size: int) -> byt
 def real_broker_names(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
-    """Return a new name for each broker, so that real hashing orders them as the model does.
+    """Return new broker names that real hashing orders as the model does; {} if none is needed.
 
     `options` holds the model's order. The possible hash values are divided into one interval for
     each broker. A name is searched whose hash falls in the right interval for every segment. If
@@ -71,7 +71,7 @@ def real_broker_names(
 
 @lru_cache(maxsize=1024)
 def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
-    """Find a name whose rank for each segment is in its band of `count` bands; else `broker`."""
+    """Find a name ranked in the given band (of `count`) for each segment; else return `broker`."""
     rank = hashing.rank_of.__wrapped__
     for number in range(MOST_TRIES):
         name = Broker(f"{broker}-{number}")
@@ -90,10 +90,10 @@ def make_renamer(
         if isinstance(value, str):
             return names.get(value, value)
         if id(value) not in known:
-            known[id(value)] = value, rename_members(value)
+            known[id(value)] = value, rename_or_rekey_members(value)
         return known[id(value)][1]
 
-    def rename_members(value: Any) -> Any:  # noqa: ANN401 # any value
+    def rename_or_rekey_members(value: Any) -> Any:  # noqa: ANN401 # any value
         if isinstance(value, Record):
             return with_real_key(value, options.position_fun, keyspace_size)
         if isinstance(value, Map | dict):

@@ -185,7 +185,7 @@ class RecordedEnvironment(Environment):
         self._call = call
 
     def answer_for_caller(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
-        """Compare a request and its answer with the recorded ones, and return the answer to use."""
+        """Note differences from the recording; return its answer if requests match, else ours."""
         at, recorded = len(self.exchanges), self._call.effects
         path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
         reply = answer.reply if isinstance(answer, CommandAnswer) else answer
@@ -290,7 +290,7 @@ class KnownDeviation:
     deviation: str
     """The name of the deviation in the table."""
     clause: str
-    """The clause that the recorded broker violates."""
+    """The clause that the recorded frontend violates."""
 
 
 ROWS = ("known", "stale", "malformed", "unselected", "without_footer")

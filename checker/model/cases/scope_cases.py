@@ -137,7 +137,7 @@ def fits_scope(one: str, other: str) -> bool:
 
 
 def require_fit(name: str, own: str, scope: str) -> None:
-    """Raise MalformedError if a defect or finding of the scope `own` does not fit `scope`."""
+    """Raise MalformedError unless the defect or finding `name`, made for `own`, fits `scope`."""
     if not fits_scope(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
@@ -249,7 +249,7 @@ class ScopeRun:
     def choose_outcome(
         self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]
     ) -> Outcome | None:
-        """Return the outcome that the case names; raise StepError if disabled or ambiguous.
+        """Return the case's outcome. Raises StepError if it is disabled, ambiguous or misspelt.
 
         If the step cannot have that outcome, record a mismatch and return None.
         """

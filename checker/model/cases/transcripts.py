@@ -35,7 +35,7 @@ APPLIED = Failed("unanswered")
 
 
 class RecordingError(MalformedError):
-    """Raised when no sequence of calls to a broker can reproduce a run."""
+    """Raised when no sequence of calls to a frontend can reproduce a run."""
 
 
 class RunStep(NamedTuple):
@@ -91,7 +91,7 @@ class Transcript:
         for name, front in sorted(first.fronts.items()):
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
                 raise RecordingError(f"{name} is not newly opened at the start of the trace")
-            self._add_open(name, front)
+            self._add_open_call(name, front)
         reads = _snapshot_steps([first, *played])
         for number, step in enumerate([first, *played]):
             for event in step.events:
@@ -120,7 +120,7 @@ class Transcript:
         """Add a step in which the frontend `name` makes a call; an empty name means the first."""
         self._add_step(CallStep(name or self._anybody, call, _encode_args(call, args)))
 
-    def _add_open(self, name: str, front: Frontend) -> None:
+    def _add_open_call(self, name: str, front: Frontend) -> None:
         self._add_call(name, "open", _open_arguments(front.options, front.journal is not None))
 
     def _add_event(self, event: AnyEvent, read_at: int | None) -> None:
@@ -141,7 +141,7 @@ class Transcript:
             ):
                 self._add_call(name, "restart", {})
             else:
-                self._add_open(name, event.after)
+                self._add_open_call(name, event.after)
         elif event.call == "domain_violations_over":
             self._add_call(name, "domain_violations", {"over": "authority"})
         elif event.call in CALLS:

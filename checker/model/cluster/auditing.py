@@ -46,7 +46,7 @@ class Service:
         return bool(live) and len(racks) >= (options.min_domains or 0)
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
-        """Return whether, without `down`, placement works and data and wipes keep majorities."""
+        """Return whether, without `down`, placement works and stored segments keep a majority."""
         if any(2 * len(down.intersection(it.replicas)) >= len(it.replicas) for it in self._wipes):
             return False  # [REP-24] the name of a deleted topic waits for its head's replicas
         return self._can_place(down) and all(
@@ -89,14 +89,14 @@ class Service:
         yield "service is due"
 
     def lines_before_writes(self) -> Lines:
-        """Yield the lines that stop the returned brokers again, if writes work without them."""
+        """If writes need no restarted broker, yield lines to stop these and demand service."""
         if self.needed and self._can_write():
             yield from (f"{each} stops" for each in self.needed)
             yield from self._recovery_lines(self.down)
             yield "service is due"
 
     def lines_after_writes(self) -> Lines:
-        """Yield the script lines that bring back any stopped brokers and demand service."""
+        """If brokers are down, yield the script lines that bring them back and demand service."""
         if self.down:
             yield "all brokers come back"
             yield from self._recovery_lines(frozenset())
@@ -162,7 +162,7 @@ def _retention_queries(now: Situation) -> Lines:
 
 
 def _key_in(now: Situation, block: Range) -> str:
-    """Return the first key of a record's name that a range owns; `0` if it owns none."""
+    """Return the first character in `KEYS` that names a key in this range, or `0` if none does."""
     position = now.setup.options.position_fun
     places = {key: position(record_named(f"a{key}").key, block.keyspace_size) for key in KEYS}
     return next((key for key, at in places.items() if block.key_start <= at < block.key_end), "0")

@@ -240,7 +240,7 @@ class Cluster:
 
     @property
     def uptime(self) -> Millis:
-        """The time on a monotonic clock, which no jump moves. Malachi times its fences by one."""
+        """The time on a monotonic clock, which never jumps. Malachi uses one to time fences."""
         return self.surroundings.now
 
     @property
@@ -328,7 +328,7 @@ class Cluster:
         return True
 
     def last_fault_phrase(self) -> str:
-        """Return a script's words for the latest possible fault, such as `a read fails (2)`."""
+        """Return a script's words for the fault last considered, such as `a read fails (2)`."""
         phrase = self.possible[-1]
         count = self.possible.count(phrase)
         return phrase if count == 1 or phrase in self.scripted else f"{phrase} ({count})"
@@ -414,7 +414,7 @@ class Cluster:
         return came, reply
 
     def version_for(self, command: Command) -> int:
-        """[REP-22] Return the version of a command's topic; 0 unless it is an operator's."""
+        """[REP-22] Return the topic's version for an operator's command, and 0 for any other."""
         if not isinstance(command, repairs.OF_OPERATORS):
             return 0
         return repairs.version_for(self.callers.versions, command)
@@ -488,7 +488,7 @@ class Cluster:
         return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
 
     def change_copy(self, change: Copied) -> None:
-        """Emit a change to one copy of a segment, and apply it; a None log removes the copy."""
+        """Emit and apply a change to a copy (a None log removes it); note any loss of records."""
         self.emit(change)
         copies = self.copies(change.segment_id)
         if change.log is not None:
@@ -592,7 +592,7 @@ def command_lands(cluster: Cluster, command: Command, version: int) -> None:
 def wipe_arrives(
     cluster: Cluster, segment_id: SegmentId, broker: Broker, start: Offset | None
 ) -> None:
-    """Let a broker delete its copy of a deleted topic's segment, and record that it did."""
+    """If the request is delivered, let a broker delete its copy of a deleted topic's segment."""
     if not cluster.is_delivered(broker, f"wipe {segment_name(segment_id)}"):
         return
     if broker in cluster.copies(segment_id):

@@ -62,7 +62,7 @@ def _consume_lines(now: Situation) -> Lines:
 
 
 def _lines_per_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
-    """Return a function that fills `{}` in each of `lines` with `word` and each topic's name."""
+    """Return a function that yields `lines` per topic, with `topic_suffix` in place of `{}`."""
     return lambda now: (line.format(topic_suffix(it, word)) for it in now.topics for line in lines)
 
 
@@ -168,7 +168,7 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 
 
 def _wrong_page_lines(now: Situation) -> Lines:
-    """Yield the lines that ask for an empty page, or for a range that was never made."""
+    """Yield the text of each act that reads an unknown range or asks for a page of size 0."""
     yield "r999 is read in pages of 1 through F in vain"
     for each, _ in now.active:
         yield f"{range_name(each)} is read in pages of 0 through F in vain"
@@ -176,7 +176,7 @@ def _wrong_page_lines(now: Situation) -> Lines:
 
 @act(rf"{RANGE} is read in pages of (\d) through F", "read", _wrong_page_lines)
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
-    """Request a first page with each paging call, and report whether it is accepted."""
+    """Report if each paging call accepts a first page; try `read` too if `budget` is 0."""
     range_id, most = range_named(name), Count(int(budget))
     for call, what in (("read_consume", "the page"), ("stream_history", "the history")):
         cluster.report_reply(_call_read(cluster, call, range_id, START, most), what=what)
@@ -211,7 +211,7 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
     asked: list[Asked] = []
 
     def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
-        """Read from a store and note the request; fail once a call without a budget never ends."""
+        """Read a store and note the request; with no budget, fail after `most_pages` reads."""
         is_endless = not given and len(asked) >= cluster.setup.most_pages  # no budget ends it
         got = (
             Failed("endless")
@@ -306,7 +306,7 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
 
 
 def _ranges_to_read(front: Frontend, topic: TopicName) -> Sequence[RangeId]:
-    """Return the active ranges of a topic; if it is sealed, those that were active last."""
+    """Return a topic's active ranges; if it has none, those of its ranges without children."""
     if active := ranges.active_range_ids(front, topic):
         return active
     listed = ranges_of(metadata_of(front.view, topic), topic)

@@ -30,7 +30,7 @@ Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
 def _stoppable_brokers(now: Situation) -> list[Broker]:
-    """Return the brokers that may stop: until a majority is down, or one in the open search."""
+    """Return the brokers that may stop next: none if a majority (open search: one) is down."""
     if now.is_wide:
         return now.live if 2 * len(now.down) <= now.setup.options.replication_factor else []
     return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
@@ -95,7 +95,7 @@ def all_come_back(cluster: Cluster) -> None:
 
 
 def _damage_lines(now: Situation) -> Lines:
-    """Yield the lines that damage a broker's copies, if each segment keeps a sound majority."""
+    """Yield a line to damage each live broker's copies, if every segment keeps a sound majority."""
     for broker in now.live if now.disks else ():
         on_disks = {(it, broker) for it in now.disks if broker in now.copies(it)}
         damaged = now.around.damaged | on_disks
@@ -188,7 +188,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 
 @message
 def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: Fenced) -> None:
-    """Send a failover's commands, except for segments whose tail is on too few replicas."""
+    """Send a failover's commands until one has no clear answer; skip under-replicated segments."""
     plan = _without_unsafe_seals(cluster, plan, tails)
     _trace_seals(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
@@ -200,14 +200,14 @@ def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced:
 
 
 def _seal_orphans_lines(now: Situation) -> Lines:
-    """Yield the line that looks for orphaned fences if a head is fenced; always in a random run."""
+    """Offer the act "F looks for orphaned fences" if a head is fenced or the run is random."""
     if now.is_wide or any(log.fenced for it, _ in now.heads for log in now.copies(it).values()):
         yield "F looks for orphaned fences"
 
 
 @act("F looks for orphaned fences", "failover", _seal_orphans_lines, is_searched=True)
 def seal_orphans(cluster: Cluster) -> None:
-    """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
+    """[HEA-14, HEA-15] Seal each head whose primary is fenced; some rules fence it first."""
     metadata, tails, shut = refreshed_metadata(cluster), list[Tail](), list[SegmentId]()
 
     def probe(segment_id: SegmentId, primary: Broker) -> tuple[Offset, ByteSize] | None:

@@ -133,7 +133,7 @@ class Traced(Cluster):
         function: Function,
         *given: object,
     ) -> Answered:
-        """Return `function(*given)`, a frontend and a reply; unless nested, record its event."""
+        """Return the frontend and reply of `function(*given)`; record the call unless nested."""
         if self._depth:
             return function(*given)  # type: ignore[no-any-return]
         self._record_pending_append()

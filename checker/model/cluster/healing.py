@@ -61,7 +61,7 @@ def _cut_overruns_lines(now: Situation) -> Lines:
 
 @act("F cuts overruns", "heal", _cut_overruns_lines, is_searched=True)
 def cut_overruns(cluster: Cluster) -> None:
-    """[HEA-18] Truncate the copies that extend past their segment's sealed end."""
+    """[HEA-18] On brokers that are up, truncate the copies that extend past their sealed end."""
     ends = [
         (segment_id, broker, copies[broker].end)
         for segment_id, copies in sorted(cluster.disks.items())
@@ -74,7 +74,7 @@ def cut_overruns(cluster: Cluster) -> None:
 
 @arrival
 def cut_arrives(cluster: Cluster, order: Overrun) -> None:
-    """Let a broker truncate its copy of a segment at the sealed edge."""
+    """Let a broker truncate its copy of a segment at the sealed edge, unless the order is lost."""
     log = cluster.copies(order.segment_id).get(order.broker)
     is_delivered = cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
     if is_delivered and log is not None:
@@ -92,7 +92,7 @@ def _replace_lines(now: Situation) -> Lines:
 
 @act(rf"F replaces (b\d) by (b\d) in {SEGMENT}", "move", _replace_lines, is_searched=True)
 def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> None:
-    """Move one replica of a sealed segment, as healing does for a dead broker."""
+    """Begin to move a replica of a sealed segment to `new`, if `new` is up and not a replica."""
     segment_id = segment_named(*name)
     segment = refreshed_metadata(cluster).segments.get(segment_id)
     if segment is None or segment.length is None or not cluster.is_up(new):
@@ -102,7 +102,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether a full, sealed replica set has just one broker down, and a sound live copy."""
+    """Return whether a sealed segment has all replicas, just one down, and a whole live copy."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor
@@ -133,7 +133,7 @@ def _begin_replacement(
 def copy_arrives(
     cluster: Cluster, work: Healing, seen: Segment, whole: tuple[Broker, ...], copy: Log
 ) -> None:
-    """Let the new replica of a segment store its copy. `seen` is the segment before the move."""
+    """Try to store the new replica's copy, then go on healing. `seen` is the pre-move segment."""
     if cluster.is_up(work.spare) and not cluster.injects_fault("followers", "the copying fails"):
         if with_move := cluster.rules.with_move:
             old = cluster.copies(work.segment_id).get(work.spare)
@@ -149,7 +149,7 @@ def copy_arrives(
 
 @message
 def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
-    """[HEA-7, HEA-17] Record the new replica if it has a copy, and order the old one deleted."""
+    """[HEA-7, HEA-17] List a replica copied as planned; if that succeeds, order the old deleted."""
     rules, segment_id = cluster.rules, work.segment_id
     if rules.is_as_planned and not rules.is_as_planned(
         seen, segment_entry(cluster.front.view, segment_id)

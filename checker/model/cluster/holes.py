@@ -217,7 +217,7 @@ def binding_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
 
 @detects("stale-replay", "no-replay")
 def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a commit succeeded during a refresh, for a range that is not in the view.
+    """Return whether a mid-refresh commit for an unlisted range succeeded with no view change.
 
     The view drops that position. If the commit changes nothing else in the view, the refresh does
     not replay it.
@@ -300,7 +300,7 @@ def counter_moves_back(it: Turned, cluster: Cluster) -> bool:
 
 @detects("moved-head", "listed-replicas")
 def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head's replicas changed, unlike its active control plane entry."""
+    """Return whether a cached head got new replicas, but is listed with others or as sealed."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set or listed.length is not None
         for range_id, head in it.after.heads.items()
@@ -488,7 +488,7 @@ def move_is_outdated(it: Naming, cluster: Cluster) -> bool:
 
 @detects("late-deletion", "topic-versions")
 def topic_command_lands_late(it: Applied, _cluster: Cluster) -> bool:
-    """Return whether a command that nobody waits for creates, seals or deletes a topic."""
+    """Return whether a create, seal or delete of a topic takes effect while nobody waits for it."""
     kinds = commands.CreateTopic | commands.SealTopic | commands.DeleteTopic
     return isinstance(it.command, kinds) and not it.caller and it.after != it.before
 
@@ -583,7 +583,7 @@ def _segment_layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
 
 
 def _agree_on_topic(one: View, other: View, topic: TopicName | None) -> bool:
-    """Return whether two views agree on a topic, ignoring timestamps."""
+    """Return whether two views agree on a topic, ignoring timestamps; True if `topic` is None."""
     if topic is None or metadata_of(one, topic) == metadata_of(other, topic):
         return True
     return _topic_summary(one, topic) == _topic_summary(other, topic)
@@ -599,7 +599,7 @@ def _topic_summary(view: View, topic: TopicName) -> tuple[Hashable, object, obje
 
 
 def _has_wrong_key_bounds(view: View, log: View) -> bool:
-    """Return whether `view` lists a range that `log` lacks, or lists with other keys."""
+    """Return whether a range of `view` is missing from `log`, or has other key bounds there."""
     listed = vnodes.merged(log).ranges
     return any(
         each not in listed

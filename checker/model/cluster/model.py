@@ -85,7 +85,7 @@ def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ..
 
 
 def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the pending tasks and the fault budget after the actor at index `actor` steps.
+    """Return the pending tasks and fault budget after `actor` runs the first task of its list.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.

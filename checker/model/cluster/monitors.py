@@ -170,7 +170,7 @@ def _answered_topic_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
 def _refreshed_topic_cases(it: Installed, _: Cluster) -> Cases:
-    """Yield each topic as held, as read and as installed, and whether a reply has updated it."""
+    """Yield each topic that was read: as held, read and installed, and if a reply updated it."""
     brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
     for topic in _topics_in_any(views):
         if route(it.read, topic) not in it.unread:
@@ -217,7 +217,7 @@ def _sealed_refusal_cases(it: TurnedAway, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
 def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
-    """Yield a batch's segment, the segment known to be closed, and whether one was registered."""
+    """Yield a batch's segment, its range's closed one (if known), and `it.has_registered`."""
     if closed := cluster.front.closed.get(it.segment_id.range_id):
         yield it.segment_id, closed[0], it.has_registered
 
@@ -255,7 +255,7 @@ def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
 def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield where a read assumed its range to end, with the segments and the durable offset."""
+    """Yield where a read assumed its own range to end, with the segments and the durable offset."""
     front = cluster.front
     for source, stop in _assumed_ends(it, front.view):
         if source == it.range_id:
@@ -264,7 +264,7 @@ def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.an_ancestor_ends_at_its_listed_edge)
 def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield where a read left each ancestor, with its segments and the end of the skipped part."""
+    """Yield for each ancestor that a read left: its assumed end, segments and end of skips."""
     view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
     for source, stop in _assumed_ends(it, view):
         if source != it.range_id:
@@ -281,7 +281,7 @@ def _unrecovered_read_cases(it: Read, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
 def _sealed_read_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield for each sealed offset read: the replicas, who gave records, and if the read failed."""
+    """Yield (replicas, which gave records, whether the read failed) per sealed offset read."""
     gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
     for broker, segment_id, offset, records in it.asked:
         gave.setdefault((segment_id, offset), {})[broker] = bool(records)
@@ -320,7 +320,7 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
 
 @monitor_for(laws.a_range_keeps_its_edge)
 def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
-    """Yield a range's segments before and after a registration or removal, and the removed id."""
+    """Yield a range's segments around a registration or removal, unless it had none before."""
     if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
         segment_id = it.command.segment_id
         is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
@@ -371,7 +371,7 @@ def _cached_head_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_move_names_what_its_sender_saw)
 def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
-    """Yield each replica change sent, the placement in the view, and whether a seal was sent."""
+    """Yield each move sent of a listed segment, its placement, and whether a seal was sent."""
     sent = [each.command for each, _log in it.replies]
     sealed = {each.segment_id for each in sent if isinstance(each, commands.SealSegment)}
     for move in (each for each in sent if isinstance(each, commands.SetSegmentReplicas)):
@@ -381,7 +381,7 @@ def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_move_replaces_only_what_its_sender_saw)
 def _applied_move_cases(it: Applied, cluster: Cluster) -> Cases:
-    """Yield a replica change and the placement before and after, unless cleanly refused."""
+    """Yield a replica change with its old and new placement, unless refused and without effect."""
     for before, now, is_refused in _move_cases(it, cluster):
         if not is_refused or now != before:
             yield it.command, before, now
@@ -434,7 +434,7 @@ def _sweep_cases(it: Swept, _: Cluster) -> Cases:
 
 @monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
 def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
-    """Yield a newly sealed segment, with each replica's end, unless it has moved (REP-13)."""
+    """Yield a newly sealed segment and its replicas' ends; if moved, only with `fixed-head`."""
     if isinstance(it.command, commands.SealSegment) and it.after != it.before:
         segment_id = it.command.segment_id
         sealed = metadata_of(it.after, segment_id.range_id.topic).segments[segment_id]
@@ -470,7 +470,7 @@ def _delete_order_cases(it: Cleared, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_new_replica_knows_its_move)
 def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
-    """Yield the segment's move count, and the move number stored in its new replica's copy."""
+    """Yield the move numbers of a segment and its new copy, unless that copy is empty or stale."""
     copy = cluster.copies(it.segment_id).get(it.spare)
     seen = _placement_of(cluster.control, it.segment_id)
     if copy and copy.records and seen and seen.moves == _move_count(it.seen):
@@ -479,7 +479,7 @@ def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
 def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
-    """When a topic is created, yield each unwiped old head's replicas and the fenced ones."""
+    """When a topic is created, yield each unwiped old head's replicas, and which are fenced."""
     if isinstance(it.command, commands.CreateTopic) and it.after != it.before:
         for segment_id, wipe in cluster.callers.wipes.items():
             if segment_id.range_id.topic == it.command.topic:
@@ -524,7 +524,7 @@ def _topic_data(view: View, topic: TopicName) -> Hashable:
 
 
 def _first_unused_range_id(view: View, topic: TopicName) -> int:
-    """Return a topic's next range number: above all that vnodes list or remember as used."""
+    """Return a topic's next range number, above every number listed or remembered as used."""
     listed = (each.seq + 1 for each in metadata_of(view, topic).ranges if each.topic == topic)
     remembering = (each for each in view.vnodes.values() if isinstance(each, RememberingMetadata))
     return max([0, *listed, *(each.next_range_seq.get(topic, 0) for each in remembering)])

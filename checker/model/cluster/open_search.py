@@ -75,7 +75,7 @@ def _has_fixed_acts_left(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 def _may_audit(messages: Tasks, budget: Budget | None) -> bool:
-    """Return whether the audit may begin: a budget remains, but no fixed act and no message."""
+    """Return whether the audit may begin: there is a budget, and no fixed act or message waits."""
     return budget is not None and not (budget.start or messages)
 
 
@@ -172,7 +172,7 @@ class OpenSpace(Space):
         return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Return the ways to begin the act `line`; none in another part of a split search."""
+        """Return the ways to begin act `line`; none if another part of a split search owns it."""
         task = parse_task(line, is_whole=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1

@@ -142,7 +142,7 @@ def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
     is_searched=True,
 )
 def create_again(cluster: Cluster, topic: TopicName) -> None:
-    """Delete a topic, and then create one of the same name."""
+    """Delete a topic and, if the deletion took effect, create one of the same name."""
     end_topic(cluster, "deletes", topic)
     if topic not in vnodes.metadata_of(cluster.control, topic).topics:
         create(cluster, topic, None)
@@ -238,7 +238,7 @@ def _move_lines(now: Situation) -> Lines:
 def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     """Change a segment's replica set. Moving it to no broker at all counts as a fault.
 
-    If the script line says `tries to move`, it does not say whether the request is right.
+    If the script line says `tries to move`, the control plane may accept or refuse the move.
     """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
     old = segment_entry(cluster.control, segment_id)
@@ -293,7 +293,7 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 
 
 def _migration_lines(now: Situation) -> Lines:
-    """Yield the script lines that move a topic to a new vnode; none once a vnode was split."""
+    """Yield lines that move a topic, unless a vnode was split or a search has only one vnode."""
     if len(now.setup.ring) == len(now.control.ring) > 1 - now.is_wide:
         for topic in now.either(now.topics, sorted({TOPIC, *now.topics})):  # even if it is deleted
             stages = ["does not move" if topic in now.listed.migrating else "begins to move"]
@@ -308,7 +308,7 @@ def _migration_lines(now: Situation) -> Lines:
     is_searched=True,
 )
 def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -> None:
-    """[RNG-44] Move a topic to a new vnode (a shard of the control plane) by splitting its vnode.
+    """[RNG-44] Begin, complete or cancel a topic's move to a new vnode (control plane shard).
 
     Requests may fail until the cluster has settled.
     """
@@ -331,7 +331,7 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
 
 
 def _hold_topic_lines(now: Situation) -> Lines:
-    """Yield for each topic the script line by which its vnode holds it, or releases it."""
+    """Yield a script line for each topic: release it if its vnode holds it, else hold it."""
     for topic in now.topics:
         yield f"{topic} is {'released' if topic in now.listed.migrating else 'held'} by its vnode"
 

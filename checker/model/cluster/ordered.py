@@ -47,7 +47,7 @@ class RunStep(NamedTuple):
         return f"{self.act}: {what}" + (f", but {' and '.join(self.faults)}" if self.faults else "")
 
     def take_task(self, messages: Tasks) -> tuple[Task, Tasks]:
-        """Return the task that this step runs, and the messages that are still under way then."""
+        """Return this step's task (a stand-in if its message is missing) and the other messages."""
         if self.line:
             task = parse_task(self.line, is_whole=False)
         else:
@@ -91,13 +91,13 @@ class OrderedSpace(OpenSpace):
         self._breaking, self._also_broken = self.first, frozenset[str]()
 
     def add_violations(self, transitions: int, names: frozenset[str]) -> None:
-        """Make the transition number `transitions` (from 0) also break the named invariants."""
+        """Make only the transition at index `transitions` also break the invariants `names`."""
         self._breaking, self._also_broken = self.first, names
         for _ in range(transitions if names else 0):
             self._breaking = super().moves(self._breaking)[0][1]
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return the transition out of a state; in `_breaking`, it also breaks `_also_broken`."""
+        """Return the transition out of a state; one that `add_violations` marked ends the run."""
         found = super().moves(state, step)
         if state != self._breaking or not (found and self._also_broken and self.ended):
             return found

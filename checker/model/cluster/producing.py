@@ -148,7 +148,7 @@ def plan(cluster: Cluster, request: Request) -> None:
 
 @message
 def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
-    """Retry a produce that waited for a fence, at the node that now leads its range.
+    """Retry a produce that waited for a fence at its range's current leader, or fail it.
 
     The next segment may have another primary than the sealed one.
     """
@@ -158,7 +158,7 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 
 @arrival
 def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
-    """Deliver a batch to its primary, which stores or refuses it, and queue the reply."""
+    """Deliver a batch, which a fault may lose or duplicate, to its primary; queue any reply."""
     if cluster.setup.is_joined or not sent.replica_set[1:]:
         reply: ReplicateReply | None = _deliver_batch(cluster, sent)
     else:
@@ -171,7 +171,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
 
 @arrival
 def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
-    """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
+    """Deliver a duplicate of a batch if its primary is up; the primary takes it for a new batch."""
     cluster.detail(f"{records_text(sent.records)} comes again")
     if cluster.is_up(sent.primary) and cluster.setup.is_joined:
         _append_batch(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
@@ -239,7 +239,7 @@ def _reaches_follower(cluster: Cluster, primary: Broker, follower: Broker) -> bo
 def batch_is_answered(
     cluster: Cluster, request: Request, sent: Dispatch, reply: ReplicateReply
 ) -> None:
-    """[PRD-29, PRD-34] Hand the primary's answer to the frontend, and then to the client."""
+    """[PRD-29, PRD-34] Give the frontend the primary's answer; it answers the client or retries."""
     rules, segment_id = cluster.rules, sent.segment_id
     match reply:
         case Appended(last):
@@ -272,7 +272,7 @@ def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
 
 
 def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
-    """Hold a refused produce until the frontend's own fence ends; release it if it has ended."""
+    """Hold a refused produce for a retry once the frontend's own fence ends, which may be now."""
     cluster.say(f"{cluster.name} hears that {records_text(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
     cluster.set_callers(held=(*cluster.callers.held, held))
@@ -334,7 +334,7 @@ def _route_or_fail(cluster: Cluster, request: Request) -> bool:
 
 
 def _deliver_batch(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
-    """Deliver a batch to its primary, and return the reply that reaches the frontend."""
+    """Deliver a batch to its primary; return the reply, or a timeout if either of them is lost."""
     if _is_lost(cluster, sent):
         return TIMEOUT
     reply = _append_batch(cluster, sent, _reached_followers(cluster, sent))

@@ -23,7 +23,7 @@ Judged = Applied | Swept | Turned | Read
 
 
 def abstract_steps(it: Judged, cluster: Cluster) -> Iterator[Formula]:
-    """Yield for each change that an event makes to the abstract log whether a step allows it."""
+    """Yield the conditions under which the abstract log allows an event's changes and reads."""
     if isinstance(it, Turned):
         if it.after.view is not it.before.view or it.after.durable is not it.before.durable:
             yield from (_is_horizon_step(it, each, cluster) for each in it.after.durable)
@@ -43,7 +43,7 @@ def abstract_steps(it: Judged, cluster: Cluster) -> Iterator[Formula]:
 
 
 def _is_horizon_step(it: Turned, range_id: RangeId, cluster: Cluster) -> Formula:
-    """Return whether a call moves a range's horizon by a step. True if its topic is deleted."""
+    """Return whether a call changes a range's horizon as allowed. True if the range is gone."""
     old, new = (_horizon_of(each, range_id) for each in it)
     if abstract_log.moves_horizon(old, new, new.newest, is_committed=False):
         return True
@@ -69,7 +69,7 @@ def _horizon_of(front: Frontend, range_id: RangeId) -> Horizon:
 
 
 def _committed_end(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> int:
-    """Return the offset up to which a majority of a head's replicas took records unfenced."""
+    """Return the end that a majority of a head's replicas reached before they were fenced."""
     logs = map(cluster.copies(segment_id).get, segment.replica_set)
     ends = sorted(segment.start_offset if it is None else (it.latch or it).end for it in logs)
     return ends[(len(ends) - 1) // 2] if ends else segment.start_offset

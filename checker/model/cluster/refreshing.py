@@ -47,7 +47,7 @@ class Heard(NamedTuple):
 
 @act("F refreshes", "refresh", is_searched=True)
 def refresh(cluster: Cluster) -> None:
-    """Begin a refresh: read the control plane now, and replace the view in a later step.
+    """Begin a refresh, unless today's Malachi has one running. A later step replaces the view.
 
     That step also asks the primaries where the ranges end. In today's Malachi, asking is a further
     step, and pages may be served before it.
@@ -69,7 +69,7 @@ def refresh_quietly(cluster: Cluster) -> None:
 
 @act("F refreshes its view", "recover", is_searched=True)
 def refresh_view(cluster: Cluster) -> None:
-    """Begin a refresh that only replaces the view, and does not ask where the ranges end.
+    """Begin to refresh the view, not the range ends (today's Malachi: unless already doing so).
 
     The frontend may thus serve pages before it knows these ends.
     """
@@ -156,7 +156,7 @@ def _read_with_later_commands(refresh: Refresh, journal: tuple[Command, ...]) ->
 
 @act("F recovers", "recover", is_searched=True)
 def recover(cluster: Cluster) -> None:
-    """Ask the primaries where the ranges end. Their answers may be stale when they arrive."""
+    """Ask the primaries where the ranges end; today's Malachi skips this if it is asking now."""
     under_way = cluster.callers.recoveries
     if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
         return  # today's server runs one recovery at a time
@@ -185,7 +185,7 @@ def probes_are_answered(cluster: Cluster, number: int, heard: Heard, marks: Ends
 
 @message
 def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
-    """Set each range's offset counter to the end that its primary answered.
+    """Set each range's offset counter to its primary's answer, unless discarded as outdated.
 
     A range without segments gets 0. If the view has gained a range's first segment since the
     question, the answer says nothing about that range.
@@ -291,7 +291,7 @@ def _replica_ends(
 
 
 def _ask_for_ends(cluster: Cluster) -> Heard:
-    """[RFR-29] Find out where each range's last segment ends, for a recovery.
+    """[RFR-29] Find each range's end for a recovery; a primary may send records to followers.
 
     A sealed segment ends as the view lists it. For an active one the replicas are asked, and the
     end is None if the primary does not answer.
@@ -344,7 +344,7 @@ def _apply_recovery(
 
 
 def _record_unconfirmed_ends(cluster: Cluster, heard: Heard) -> None:
-    """[REP-21] Forget doubts about known range ends; note new ones, voiding pending recoveries."""
+    """[REP-21] Update which range ends are unconfirmed; a new one outdates pending recoveries."""
     name, doubts = cluster.name, cluster.callers.doubts
     for segment_id, end in heard.ends:
         key = name, segment_id.range_id

@@ -39,7 +39,7 @@ def _retention_lines(now: Situation) -> Lines:
     is_searched=True,
 )
 def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) -> None:
-    """[HEA-19, HEA-20, HEA-23] Run retention: find the segments over the age or size limit.
+    """[HEA-19, HEA-20, HEA-23] Sweep orphaned copies; find segments over the age or size limit.
 
     They are removed if `verb` is `expires`.
     """
@@ -75,7 +75,7 @@ def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None
 def sweep_disks(
     cluster: Cluster, before: tuple[SegmentId, ...], view: View, unread: frozenset[VnodeId]
 ) -> None:
-    """[REP-19] Delete the copies of those segments in `before` that `view` does not list."""
+    """[REP-19] Delete copies of segments in `before` that `view` lacks, except on unread vnodes."""
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("the sweep compares that with the disks")
@@ -158,6 +158,6 @@ def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
 
 @arrival
 def removal_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker) -> None:
-    """Let a broker delete its copy of a segment that has expired."""
+    """Let a broker delete its copy of an expired segment, unless the order to do so is lost."""
     if cluster.is_delivered(broker, f"delete {segment_name(segment_id)}"):
         cluster.remove(segment_id, (broker,))

@@ -47,7 +47,7 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
 
 @arrival
 def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
-    """Let a primary answer a fence, or fail it if too few replicas hold its last records."""
+    """Answer a fence (twice on a fault); fail the fence if too few replicas hold the tail."""
     if not may_seal(cluster, _tail_of(roll, end)):
         _fail_fence(cluster, roll)
         return
@@ -57,7 +57,7 @@ def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -
 
 
 def _fail_fence(cluster: Cluster, roll: Roll) -> None:
-    """Report a failed fence; unless it restarted, the frontend stops waiting and frees produces."""
+    """Report a failed fence; a frontend that has not restarted retries or fails held produces."""
     cluster.detail(f"{cluster.name} hears that {segment_name(roll.segment_id)} was not fenced")
     ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
     cluster.report(ended)
@@ -120,7 +120,7 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
 
 @message
 def sweep_again(cluster: Cluster) -> None:
-    """[ROL-13] Request the rolls that this frontend's sweeps have left, and send the fences."""
+    """[ROL-13] Request and fence the rolls that this frontend put off; may refresh it first."""
     listed, unswept = vnodes.merged(cluster.control).segments, cluster.callers.unswept
     own = {each for each in unswept if each[0] == cluster.name}
     cluster.set_callers(unswept=unswept - own)
@@ -139,7 +139,7 @@ def sweep_and_fence(cluster: Cluster) -> None:
 
 
 def _reshape_lines(now: Situation) -> Lines:
-    """Yield the script lines that split or merge ranges; in a random run, invalid ones too."""
+    """Yield script lines that split or merge ranges; a random run adds up to two invalid ones."""
     wanted = [([each], is_splittable(block)) for each, block in now.active]
     for (one, first), (other, second) in combinations(now.active, 2):
         wanted.append(([one, other], one.topic == other.topic and are_buddies(first, second)))
@@ -246,7 +246,7 @@ def _jump_lines(now: Situation) -> Lines:
 
 @act(r"the clock of F jumps by (-?\d+)", "wait", _jump_lines)
 def jump(cluster: Cluster, by: str) -> None:
-    """Move the acting frontend's clock by `by` milliseconds, which may be negative."""
+    """Move the acting frontend's clock by `by` ms, which may be negative; report a disruption."""
     skew = cluster.surroundings.skews.get(cluster.name, 0) + int(by)
     cluster.set_surroundings(skews=cluster.surroundings.skews.set(cluster.name, skew))
     cluster.report(facts.ClockJumped(skew))

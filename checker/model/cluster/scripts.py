@@ -62,7 +62,7 @@ def acts_of(kind: str) -> tuple[Act, ...]:
 
 @lru_cache(1 << 14)
 def parse_task(line: str, *, is_whole: bool) -> Task:
-    """Parse a script line into a `Task`, atomic if `is_whole`; raise ValueError if unknown."""
+    """Parse a script line, or raise ValueError; `is_whole` or `at once` makes the task atomic."""
     said = LINE.fullmatch(" ".join(line.split()))
     act = said["act"] if said else ""
     for name, pattern in _act_patterns():
@@ -84,7 +84,7 @@ def parse_task(line: str, *, is_whole: bool) -> Task:
 
 
 def _spelling_hint(line: str) -> str:
-    """Return a spelling suggestion for a line's first unknown word, or an empty string."""
+    """Return a hint for a line's first unknown word that resembles a known one; empty if none."""
     phrases = (each.phrase for each in ACTS.values())
     known = re.findall("[a-z]{2,}", " ".join([*phrases, LINE.pattern, "audit"]))
     for word in line.partition(", but")[0].split():

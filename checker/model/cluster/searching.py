@@ -158,7 +158,7 @@ class ClusterSearch:
         return Verdicts(harm.broken & names | other.broken, harm.met & names | other.met, known)
 
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
-        """Judge how the step at index `place` changes the control plane (two interned values)."""
+        """Judge step `place` by the control plane before and after, whose ids are `numbers`."""
         step = self.model.steps[place]
         watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
         given: Any = (step, *watched)

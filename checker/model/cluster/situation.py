@@ -97,7 +97,7 @@ class Situation:
 
     @cached_property
     def topics(self) -> list[TopicName]:
-        """The listed topics among `t` and, in a random run, the second topic."""
+        """The topics that are listed: at most `t`, plus a second topic in a random run."""
         return [each for each in self.either([TOPIC], [TOPIC, OTHER]) if each in self.listed.topics]
 
     @cached_property
@@ -134,7 +134,7 @@ class Situation:
         return self.disks.get(segment_id, Map())
 
     def new_records(self, keys: str) -> str:
-        """Return an unused record name for each character of `keys`, as in `baa0 bab3`."""
+        """Return an unused record name like `baa0` for each character of `keys`, up to 26."""
         number, prefix = sum(self.used.records), ""
         while number or not prefix[1:]:
             number, digit = divmod(number, 23)

@@ -320,7 +320,7 @@ class Stepper:
         return self._intern(Work, task, is_faulty)  # type: ignore[no-any-return]
 
     def intern_verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
-        """Return the shared `Verdict` for these broken invariants and met preconditions.
+        """Return the shared `Verdict`, without the broken invariants that `is_skipped` accepts.
 
         If an invariant is broken, it includes the triggered holes from `notes`, the observer's
         history after the step.

@@ -35,7 +35,7 @@ class Transfer(NamedTuple):
 
 
 def may_seal(cluster: Cluster, tail: Tail) -> bool:
-    """Return whether enough undamaged replicas hold a segment's records; True without REP-20."""
+    """Return False only if REP-20 is on and too few undamaged replicas hold a listed segment."""
     rule, segment_id = cluster.rules.may_seal, tail.segment_id
     if rule is None or (segment := segment_entry(cluster.control, segment_id)) is None:
         return True

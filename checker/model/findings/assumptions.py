@@ -106,7 +106,7 @@ def act_on_the_own_view(_: object, front: Frontend, _newest: View) -> Frontend:
 
 
 def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[PendingRead, ...]:
-    """[RFR-4] Keep a refresh's read after it has replaced the view, so it can do so again."""
+    """[RFR-4] Keep a refresh's read after use, so that the same read can replace the view again."""
     return begun
 
 

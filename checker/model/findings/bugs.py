@@ -36,7 +36,7 @@ class Bug:
 
     @property
     def hole(self) -> Hole | None:
-        """The hole of the protocol that this bug is; None if the bug breaks the specification."""
+        """The flaw of the protocol behind this bug; None if the bug breaks the specification."""
         return _HOLES.get(self.name)
 
 

@@ -154,9 +154,9 @@ def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
 
 
 def remedy_function(name: str) -> Callable[..., Any]:
-    """Return the function of this name in `remedies`, or else in `rule_variants`.
+    """Return the function of this name in `remedies`, or else in `rule_variants`, as a remedy.
 
-    A function of `behaviours.rules` is wrapped so that it can be called like a remedy.
+    A function of `rule_variants` is wrapped so that it can be called like a remedy.
     """
     if hasattr(remedies, name):
         remedy: Callable[..., Any] = getattr(remedies, name)

@@ -65,7 +65,7 @@ def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> A
 def heal_caching_only_successes(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """[HEA-2, HEA-5] Apply a heal, but update the frontend's cache only for successful commands."""
+    """[HEA-2, HEA-5] Apply a heal; a failed command changes only the view and the journal."""
     answer: CommandReply = Ok()
     for command in commands:
         healed, reply = original(front, (command,), tell)
@@ -218,7 +218,7 @@ def read_whole_pages(
     rest: dict[SegmentId, tuple[Record, ...]] = {}
 
     def read(broker: Broker, segment_id: SegmentId, offset: Offset, budget: Count) -> ReadReply:
-        """Read a full page of a sealed ancestor segment; keep what exceeds `budget` in `rest`."""
+        """Read records; of a sealed ancestor, fetch a full page and keep extras in `rest`."""
         segment, held = entry_of(front, segment_id), rest.pop(segment_id, ())
         edge = None if segment is None else edge_of(segment)
         rest.clear()
@@ -242,7 +242,7 @@ def read_whole_pages(
 
 
 def expired_prefixes(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, RangeId, Offset]]:
-    """Yield each ancestor whose first offsets have expired, and whose counter is not above them.
+    """Yield each ancestor whose listed start is above 0 and not below the frontend's counter.
 
     An item holds the ancestor's index among the sources, its id, and its earliest listed start.
     """
@@ -279,7 +279,7 @@ def report_expired_starts(
 
 
 def has_expired_starts(front: Frontend) -> bool:
-    """Return whether any range has an ancestor that `expired_prefixes` yields."""
+    """Return whether an ancestor's first offsets expired while its counter is not above them."""
     return any(
         any(expired_prefixes(front, range_id)) for range_id in vnodes.merged(front.view).ranges
     )

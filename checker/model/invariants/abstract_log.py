@@ -83,7 +83,7 @@ def grows(old: Entry, new: Entry) -> Formula:
 
 
 def expires(log: Listing, old: Entry, new: Entry, is_covered: Formula) -> Formula:
-    """A sealed segment that a request covers is emptied, or unlisted if a later one is listed."""
+    """A sealed segment whose removal was requested is emptied or, unless the last, unlisted."""
     is_emptied = all_of(new.is_sealed, equal(new.start, old.end), equal(new.end, old.end))
     is_last = _all_listed(log, old.range_seq, lambda it: ascending(it.seq, old.seq))
     return all_of(
@@ -94,12 +94,12 @@ def expires(log: Listing, old: Entry, new: Entry, is_covered: Formula) -> Formul
 
 
 def may_discard(it: Entry) -> Formula:
-    """The copies of a segment are deleted once it is unlisted, or sealed without a record."""
+    """Copies of a segment may be deleted only if it is unlisted, or sealed without a record."""
     return implies(it.is_listed, it.is_sealed, equal(it.start, it.end))
 
 
 def reshapes(log: Listing, old: Sequence[Block], new: Sequence[Block], next_range: int) -> Formula:
-    """A split or a merge retires ranges without a head. New ones get their keys and ancestors."""
+    """A split or merge needs all old segments sealed. New ranges inherit keys and ancestors."""
     if sorted(map(len, (old, new))) != [1, 2]:
         return False
     (whole,), halves = sorted((old, new), key=len)
@@ -108,7 +108,7 @@ def reshapes(log: Listing, old: Sequence[Block], new: Sequence[Block], next_rang
         for one, two in permutations(halves)
     )
 
-    def is_inherited(it: Block) -> Formula:
+    def is_ancestor_iff_inherited(it: Block) -> Formula:
         is_older = any_of(*(any_of(equal(it.seq, p.seq), p.has_ancestor(it.seq)) for p in old))
         return all_of(*(iff(each.has_ancestor(it.seq), is_older) for each in new))
 
@@ -119,12 +119,12 @@ def reshapes(log: Listing, old: Sequence[Block], new: Sequence[Block], next_rang
         *(ascending(log.next_range, each.seq, next_range - 1) for each in new),
         *(negation(equal(one.seq, two.seq)) for one, two in combinations(halves, 2)),
         any_of(*splits),
-        log.for_all_blocks(is_inherited),
+        log.for_all_blocks(is_ancestor_iff_inherited),
     )
 
 
 def moves_horizon(old: Horizon, new: Horizon, seq: int, is_committed: Formula) -> Formula:
-    """A frontend drops its mark, or else its view does not go back and a higher mark is justified.
+    """Return whether the mark is dropped, or the view doesn't go back and any rise is justified.
 
     That takes a segment `seq` that the view has reached, and that `is_committed` up to the mark.
     """
@@ -134,7 +134,7 @@ def moves_horizon(old: Horizon, new: Horizon, seq: int, is_committed: Formula) -
 
 
 def may_serve(horizon: Horizon, it: Entry, end: int) -> Formula:
-    """A consumer gets records up to an edge, or up to the mark in the view's newest segment."""
+    """Consumers read up to a segment's edge, or from the view's newest segment to the horizon."""
     is_marked = all_of(ascending(horizon.newest, it.seq), ascending(1, end, horizon.mark))
     return any_of(all_of(it.is_sealed, ascending(end, it.end)), is_marked)
 

@@ -124,7 +124,7 @@ def _narrow_trigger(trigger: Trigger, only: Test) -> Trigger:
 
 
 def _parameter_keys(invariant: Judgement) -> Iterator[str]:
-    """Yield each parameter's key in `table`: `name: Type` if the table has that, else `name`."""
+    """Yield each parameter's key in the `table` module: `name: Type` if listed, else `name`."""
     given = {key for table in SUBJECTS.values() for each in table.values() for key in each.gives}
     for name, kind in get_type_hints(invariant).items():
         typed = f"{name}: {TYPES.get(kind)}"
@@ -139,7 +139,7 @@ def _make_binding(
     each: Each | None,
     triggers: tuple[Trigger, ...] = (),
 ) -> Binding | None:
-    """Return a `Binding`, or None if the table cannot supply its items or an argument."""
+    """Return a `Binding`; None if `each` is None, or an argument in `keys` cannot be supplied."""
     computed = [key for key in keys if each is None or key not in each.gives]
     if each is None or not all(key in VALUES for key in computed):
         return None

@@ -70,7 +70,7 @@ class Tolerance(NamedTuple):
         return next(iter(self.holes_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
-        """Return whether some `opened` holes can break `invariant`, and those break no other.
+        """Return whether `opened` has holes that can break `invariant`, and they break no other.
 
         Such a violation is no explanation for other violations in its run.
         """
@@ -87,7 +87,7 @@ def _sealed_end_in(view: View, segment_id: SegmentId) -> Offset | None:
 
 
 def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
-    """Return the finding that explains why a segment has a log although it was refused, or None.
+    """Return the finding (F1, F6 or F7) that explains why a refused segment has a log, or None.
 
     A recorded run shows that the control plane refused to register the segment. A search infers
     that from the state. The segment comes after a listed one, so it has not expired. Yet it is not
@@ -157,7 +157,7 @@ def explain_wrong_range(it: Subject) -> Found:
 
 
 def explain_missing_record(it: Subject) -> Found:
-    """Return the finding that explains why an acknowledged record is missing from its key's log.
+    """Return the known finding, if any, that explains why an acknowledged record is missing.
 
     Either the record is outside every listed segment, or it is in a range that does not own its
     key.
@@ -203,7 +203,7 @@ def explain_reused_ids(it: Subject) -> Found:
 
 
 def explain_second_seal(it: Subject) -> Found:
-    """Return the finding that explains a frontend's wrong state after it seals a segment again.
+    """Return F5 for a refused registration, or F8 for a wrong state after a second seal.
 
     In that state its offset counter is at the end that the first seal recorded, but its view has
     the end that its own fence returned.
@@ -241,7 +241,7 @@ def explain_short_copies(it: Subject) -> Found:
 
 
 def explain_short_primary(it: Subject) -> Found:
-    """Return F30, which explains a short primary, if any segment was sealed twice; else None.
+    """Return the finding F30 if any segment was sealed twice, else None.
 
     F30 explains why a primary's copy ends too early.
     """
@@ -264,7 +264,7 @@ def _is_end_unknown(it: Subject, source: RangeId) -> bool:
 
 
 def explain_skipped_records(it: Subject) -> Found:
-    """Return the finding that explains why a page skipped stored records.
+    """Return the finding that explains why a page skipped stored records, or None.
 
     Either a store returned nothing, or the frontend had not learned where a range ends.
     """
@@ -282,7 +282,7 @@ def explain_skipped_records(it: Subject) -> Found:
 
 
 def explain_unreported_loss(it: Subject) -> Found:
-    """Return the finding that explains why a page skipped expired records without saying so."""
+    """Return the known finding, if any, that explains a page's silent skip of expired records."""
     if _has_empty_read(it):
         return "F14"
     view = it.event.before.view
@@ -303,7 +303,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 
 def explain_dropped_commit(it: Subject) -> Found:
-    """Return why a view lacks a commit: F79 if migrating, F78 if it lacks the range, else None."""
+    """Return finding F79 if the topic is migrating, F78 if the view lacks the range, else None."""
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"

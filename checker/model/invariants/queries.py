@@ -139,7 +139,7 @@ class Queries:
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return a `Stored` with the primary's copy in both of its roles; None if there is none."""
+        """Return a segment's copies, using the primary's for the majority too; None if none."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 
@@ -280,7 +280,7 @@ class Queries:
                 )
 
     def records_in(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
-        """Return the stored records of the range `source`, in the segments that a frontend lists.
+        """Return the records of `source` stored in a frontend's listed segments, to each edge.
 
         `source` is the range itself or one of its ancestors. Raises NoValueError if a store has
         lost one of the segments.

@@ -209,7 +209,7 @@ class RunLog:
                 self.marks.viewed[event.frontend] = event.call
 
     def _begin_topic(self, topic: TopicName) -> None:
-        """Start a new history for a created topic, forgetting any earlier topic of that name."""
+        """Start a new history for a created topic; of an earlier one, keep only the stored logs."""
         if topic in self.created:
             self.marks.made_again.add(topic)
         self.created.add(topic)
@@ -380,6 +380,7 @@ class KeyQueues:
 
     @cached_property
     def _copies(self) -> Mapping[SegmentId, Copy]:
+        """Each segment's records that are in `ids`, with the unique id in place of the value."""
         records: dict[SegmentId, list[Record]] = {}
         for (segment_id, offset), value in sorted(self.ids.items()):
             if (record := record_at(self.now.log(segment_id), offset)) is not None:
@@ -406,7 +407,7 @@ def acknowledged_in_queues(
     *,
     is_whole: bool,
 ) -> Iterator[tuple[Acknowledged, Queue]]:
-    """Yield each acknowledged record of `batches`, with its occurrences in the logs.
+    """Yield each record of `batches` that a store acknowledged, with its occurrences in logs.
 
     Values are replaced by unique ids. If `is_whole` is False, only the offsets of `batches` are
     read. If it is True, all stored records are read, to find duplicates. A record that was stored
@@ -442,7 +443,7 @@ def acknowledged_in_queues(
 def queues_before_and_after(
     before: Instant, after: Instant, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
-    """Yield two lists for each key: its records before a step and after it, oldest first.
+    """Yield each acknowledged or delivered key's records before and after a step, oldest first.
 
     Expired records are left out. The first list has only the records that were acknowledged or
     delivered to a client.

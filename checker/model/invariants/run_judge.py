@@ -94,7 +94,7 @@ def why_not_judged(name: str) -> str | None:
 
 @cache
 def invariants_of_rules() -> frozenset[str]:
-    """Return the names of a run's invariants that are about rules, not what clients were told."""
+    """Return the names of a run's invariants, except promises and those about client replies."""
     bindings = [each for each, _ in _invariants_for_runs("raft", frozenset())]
     told = {each.invariant.__name__ for each in bindings if not {*TOLD}.isdisjoint(each.keys)}
     return frozenset(each.invariant.__name__ for each in bindings) - told - {*harm.INVARIANTS}
@@ -136,7 +136,7 @@ def _invariants_due(
 
 
 def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
-    """Sort state checks before event checks, then by need of replicas, then by `TOLD`."""
+    """Return a sort key: state checks first, then those needing no replicas, then `TOLD` order."""
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
     return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
 

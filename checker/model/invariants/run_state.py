@@ -180,7 +180,7 @@ class RunState(Queries):
         return [*map(_as_fenced_copy, self.copies_by_broker(segment_id).values())]
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
-        """Yield (old, new) for each copy that the event changed; none if it removes records."""
+        """Yield (old, new) for each changed copy, unless the call is one that removes records."""
         for each in () if self.event.call in REMOVING else self.touched:
             for broker in self.now.copies.get(each, (None,)):
                 old, new = self.before.log(each, broker), self.now.log(each, broker)
@@ -252,7 +252,7 @@ class RunState(Queries):
         return segment_id in metadata_of(self.before.plane, segment_id.range_id.topic).segments
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
-        """Return all batches of each range in which one of the latest batches overlaps another."""
+        """Return all batches of each range where a newly acknowledged batch overlaps another."""
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
         for one in self.history.latest:
             range_id = one.said.segment_id.range_id
@@ -336,13 +336,13 @@ class RunState(Queries):
     def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterator[tuple[RangeId, CommittedPosition | None]]:
-        """Yield (range, position) for each commit that a frontend confirmed to a group."""
+        """Yield (range, position) where `frontend` confirmed the group's last commit."""
         for (its, range_id), (name, position) in self.history.topics[topic].promised.items():
             if (its, name) == (group, frontend):
                 yield range_id, position
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """Return a frontend's next offset for a range, capped at the end of the stored records.
+        """Return a frontend's next offset, capped at the stored end. May raise NoValueError.
 
         The cap is needed because a frontend reserves offsets before its batch is stored.
         """

@@ -71,7 +71,7 @@ class Subject(dict[str, Any]):
         return value
 
     def bind(self, values: Mapping[str, object]) -> "Subject":
-        """Set the values of some of the invariant's parameters for this item, and return it."""
+        """Set the values of some of the invariant's parameters, and return this subject."""
         self.update(values)
         return self
 
@@ -314,7 +314,7 @@ def each_delivered(step: StepEvents) -> Iterator[Subject]:
 
 
 def each_cursor(step: StepEvents) -> Iterator[Subject]:
-    """Yield each consumer's cursor, with the end of its range, as an item to check."""
+    """Yield each consumer's cursor and its range's end, if the control plane lists the range."""
     for source, cursor in step.after.cursors():
         if range_entry(step.after.plane, source) is not None:
             yield Subject(step, None, source).bind(
@@ -338,7 +338,7 @@ def step_as_subject(step: StepEvents) -> Iterable[Subject]:
 
 
 def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
-    """Yield each topic not deleted or moved, with its ranges before and after, as an item."""
+    """Yield each topic not deleted or moved, even if unchanged, with its old and new ranges."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
@@ -346,7 +346,7 @@ def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
 
 
 def each_changed_copy(step: StepEvents) -> Iterator[Subject]:
-    """Yield each copy of a segment, as it is before and after the step, as an item to check."""
+    """Yield an item to check for each segment copy that the step may have changed, old and new."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
         yield Subject(step).bind({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})

@@ -340,7 +340,7 @@ def _commands_and_reply(it: Subject) -> Asked:
 
 
 def _listing_as_read(it: Subject) -> Listing:
-    """Return the checked range's segments as a refresh read them; NoValueError if it did not."""
+    """Return the range's segments as a refresh read them; raise NoValueError if they are unread."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NoValueError
@@ -356,7 +356,7 @@ def _segment_copies(it: Subject) -> Stored | None:
 
 
 def _page_with_records(it: Subject) -> Passage:
-    """Return a consumer's page, with every record between its start and end cursors."""
+    """Return a consumer's page with all records between its cursors, or raise NoValueError."""
     event, page = it.event, it.event.reply
     sources, asked = sources_of(event.before, it.range_id), event.args["cursor"]
     if as_cursor(asked).source >= len(sources):
@@ -399,7 +399,7 @@ def _readable_state(it: Subject) -> Seen:
 
 
 def _stored_records(it: Subject) -> object:
-    """Return a read's stored records; raise NoValueError if it failed or its arguments are bad.
+    """Return a read's stored records; raise NoValueError for a failed, bad or ambiguous read.
 
     If the call reads the range's history, the records of its ancestors are included.
     """
@@ -579,7 +579,7 @@ class Overrides(NamedTuple):
 
 
 def _matches_pending_fence(it: Subject) -> bool:
-    """Return whether no fence is pending in the range, or it is for the checked segment."""
+    """Return whether the range has no pending fence, or has one for the checked segment."""
     sent = it.event.before.fencing.get(it.range_id)
     return sent is None or sent.segment_id == it.segment_id
 

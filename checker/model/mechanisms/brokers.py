@@ -154,7 +154,7 @@ class _BrokerAppend:
     def _append_outcomes(
         self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
     ) -> Outcomes:
-        """Return an append's distinct outcomes; with `is_short`, some live follower misses it."""
+        """List an append's outcomes if its primary is up; `is_short` omits some live follower."""
         logs, ups = halves_by_broker(self.world.brokers, parts)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]

@@ -181,7 +181,7 @@ class _CallSteps:
         return outcomes
 
     def call_late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
-        """Make the call, but stop waiting for its command, which may still arrive later."""
+        """Make the call, but stop waiting for its command; no outcome if it sends no command."""
         values, calls = self._make_call(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
@@ -310,7 +310,7 @@ class _ConcurrentRefresh:
         ]
 
     def install(self, front: Frontend, reads: Reads, view: View | None = None) -> Outcomes:
-        """[RFR-2, RFR-3] Return an outcome for each pending read, in which it becomes the view."""
+        """[RFR-2, RFR-3] Return one outcome per pending read: the frontend installs that read."""
         outcomes = []
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED

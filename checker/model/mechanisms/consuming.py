@@ -159,7 +159,7 @@ class _ConsumerRules:
         block = blocks.get(consumer.range_id)
         if block is None or block.state is State.ACTIVE:
             return ()
-        calls = self._recorder()
+        calls = self._new_recorder_for_f1()
         committed = calls.committed_offsets(front, GROUP, TOPIC)
         return [
             done(f"c1 moves to r{each.seq}", (Consumer(each, committed.get(each, START)),), calls)
@@ -169,16 +169,16 @@ class _ConsumerRules:
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
         """Refresh the frontend's view; it also learns its ranges' ends if the scope says so."""
-        calls = self._recorder()
+        calls = self._new_recorder_for_f1()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
-            installed = self._recover_if_due(calls, installed, logs)
+            installed = self._recover_ends_if_due(calls, installed, logs)
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
         """Let the frontend learn its ranges' ends; no outcome if nothing would change."""
-        calls = self._recorder()
-        recovered = self._recover_if_due(calls, front, logs)
+        calls = self._new_recorder_for_f1()
+        recovered = self._recover_ends_if_due(calls, front, logs)
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
 
     def restart(self, front: Frontend, view: View, logs: Logs, troubles: Troubles) -> Outcomes:
@@ -188,10 +188,10 @@ class _ConsumerRules:
         """
         if not troubles.restarts:
             return ()
-        calls, fewer = self._recorder(), spend(troubles, "restarts")
+        calls, fewer = self._new_recorder_for_f1(), spend(troubles, "restarts")
         born = restart_without_journal(calls, front, view)
         mute = Recorder(self.rules, calls.name, *calls.events)
-        found = [done("f1 restarts", (self._recover_if_due(calls, born, logs), fewer), calls)]
+        found = [done("f1 restarts", (self._recover_ends_if_due(calls, born, logs), fewer), calls)]
         if troubles.mutes:
             ends = tuple((each, edge_of(segment)) for each, segment in last_segments(born))
             values = (mute.recover(born, ends), spend(fewer, "mutes"))
@@ -204,7 +204,7 @@ class _ConsumerRules:
         """Commit the consumer's cursor, if it has left the start and a commit is still allowed."""
         if not troubles.commits or consumer.cursor == START:
             return ()
-        plane, calls = ControlPlane(self.rules, view), self._recorder()
+        plane, calls = ControlPlane(self.rules, view), self._new_recorder_for_f1()
         positions = Map([(consumer.range_id, consumer.cursor)])
         told, _ = calls.commit_offset(front, GROUP, TOPIC, positions, plane.tell)
         promised = replace(consumer, promised=consumer.cursor)
@@ -217,12 +217,12 @@ class _ConsumerRules:
         """Crash the consumer and resume at its committed cursor, if the budget has a crash left."""
         if not troubles.crashes:
             return ()
-        calls = self._recorder()
+        calls = self._new_recorder_for_f1()
         cursor = calls.committed_offsets(front, GROUP, TOPIC).get(consumer.range_id, START)
         label = f"c1 restarts and resumes r{consumer.range_id.seq} at {cursor_text(cursor)}"
         return [done(label, (replace(consumer, cursor=cursor), spend(troubles, "crashes")), calls)]
 
-    def _recorder(self) -> Recorder:
+    def _new_recorder_for_f1(self) -> Recorder:
         return Recorder(self.rules, "f1")
 
     def _serve_page(
@@ -239,7 +239,7 @@ class _ConsumerRules:
         updated frontend; and the recorder that holds the events.
         """
         stores = log_reader(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
-        calls = self._recorder()
+        calls = self._new_recorder_for_f1()
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
         reads = effects_of(calls.events[0], "read")
         is_failed = any(isinstance(each.answer, Refusal) for each in reads)
@@ -260,7 +260,7 @@ class _ConsumerRules:
             shown = shown.set(segment_id, self.rules.visible(log, end))
         return shown
 
-    def _recover_if_due(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
+    def _recover_ends_if_due(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
         return recover_ends(calls, front, logs) if self.rules.is_recovering(front) else front
 
 

@@ -180,7 +180,7 @@ class _CommandSender:
         return [self._send_commands(held, front, commands, plane)] if commands else ()
 
     def send_unanswered(self, held: Pass, front: Frontend, view: View) -> Outcomes:
-        """Send the coordinator's commands, and lose one of them or its answer."""
+        """Return each distinct outcome of losing one of a coordinator's commands or its answer."""
         commands, found = self.decide(held, front), list[Outcome]()
         for missed, command in enumerate(commands):
             for how, fate in ((Delivery.LOST, "is lost"), (Delivery.UNANSWERED, "gets no answer")):
@@ -277,7 +277,7 @@ class _FailoverDuty(_DutySteps):
         return [done(label, (begun, installed), calls)]
 
     def begin_if_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Begin a failover if the segment's primary is down."""
+        """Begin a failover if the segment's primary is down and most of its replicas are up."""
         return self.begin_failover(front, view, self.live_brokers(ups))
 
     def begin_if_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
@@ -291,7 +291,7 @@ class _FailoverDuty(_DutySteps):
         return self.begin_failover(front, view, live)
 
     def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Return the outcomes of beginning a failover with each live broker wrongly held dead."""
+        """Return the outcomes of beginning a failover with any one live broker taken for dead."""
         live = self.live_brokers(ups)
         return [
             relabel(found, f"{doubted} is taken for dead, and {found.label}", found.values)
@@ -302,7 +302,7 @@ class _FailoverDuty(_DutySteps):
         ]
 
     def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Begin a failover because one broker's copy is reported as failed."""
+        """For each broker, return the outcomes of a failover begun because its copy failed."""
         return [
             relabel(found, f"the copy at {broker} is reported, and {found.label}", found.values)
             for broker in self.world.brokers
@@ -457,9 +457,9 @@ class _Removal(_DutySteps):
 
     def removal_condition(self, broker: Broker) -> Conditions:
         """Return a step condition: the coordinator's job may now remove this broker's copy."""
-        return {"coordinator": partial(self._may_remove_at, broker)}
+        return {"coordinator": partial(self._may_remove_copy_at, broker)}
 
-    def _may_remove_at(self, broker: Broker, held: Pass) -> bool:
+    def _may_remove_copy_at(self, broker: Broker, held: Pass) -> bool:
         if not isinstance(held, self.kind) or held.segment_id != self.segment_id:
             return False
         may_go = isinstance(held, Scrubbing) or self.rules.may_remove_copies(held.is_listed)
@@ -616,7 +616,7 @@ class _Retention(_Removal):
             yield self.skip_step(broker, f"{copy} stays")
 
     def begin_expiry(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
-        """[HEA-19, HEA-20] Refresh; begin to remove the segment if expired, with no batch due."""
+        """[HEA-19, HEA-20] Refresh; if the segment expired and no batch is due, begin removal."""
         if self.must_await_batch(slots):
             return ()
         calls = self.recorder()
@@ -648,7 +648,7 @@ class _Retention(_Removal):
     def remove_copy(
         self, broker: Broker, held: Expiring, copy: Copy, _is_up: bool, _view: View
     ) -> Outcomes:
-        """[HEA-23] Remove a broker's copy of the expired segment, and strike it from the job."""
+        """[HEA-23] Remove a broker's copy of the expired segment, and note that broker as done."""
         label = f"{broker} removes its copy of {self.place}"
         return [self.removal_outcome(label, held.without(broker), broker, copy)]
 

@@ -222,7 +222,7 @@ def _invariants(size: FenceCoreSize) -> Iterator[Law]:
             "AckBelowEnd",
             f"An acknowledged record of s{s} lies below the end at which s{s} is sealed.",
             ("cp", f"acked s{s}"),
-            partial(_is_ack_below_end, s),
+            partial(_acks_lie_below_end_if_sealed, s),
             lambda cp, acked, s=s: _is_sealed(s, cp) and bool(acked),
         )
         yield Law(
@@ -245,7 +245,7 @@ def _is_sealed(s: int, cp: Segments) -> bool:
     return s < len(cp) and cp[s].is_sealed
 
 
-def _is_ack_below_end(s: int, cp: Segments, acked: Acked) -> bool:
+def _acks_lie_below_end_if_sealed(s: int, cp: Segments, acked: Acked) -> bool:
     return not _is_sealed(s, cp) or all(place < cp[s].length for place in acked)
 
 
@@ -322,7 +322,7 @@ def hits_batch_bound(batches: int, cached: Cached, sent: int) -> bool:
 def hits_segment_bound(
     limits: tuple[int, int], cached: Cached, sent: int, view: Segments, offset: int, cp: Segments
 ) -> bool:
-    """Return whether only the segment bound in `limits` (batches, segments) blocks an opening."""
+    """Return whether only the bound on segments stops a frontend from opening another segment."""
     batches, most = limits
     is_at_the_end = bool(cp) and offset >= cp[-1].end
     is_all_sealed = all(segment.is_sealed for segment in (*view, *cp))
@@ -332,7 +332,7 @@ def hits_segment_bound(
 def append(
     f: int, s: int, requests: int, store: Store, pending: Pending, refusals: int
 ) -> list[Outcome]:
-    """Let the store of segment `s` take an append, or refuse it if the store is fenced.
+    """Let the store of segment `s` take a waiting append, if any, or refuse it if fenced.
 
     The outcome has new values for the state variables `requests`, `store`, `pending` and
     `refusals`.
@@ -350,7 +350,7 @@ def append(
 def receive_ack(
     f: int, s: int, pending: Pending, acked: Acked, offset: int, cp: Segments
 ) -> list[Outcome]:
-    """Deliver an append's acknowledgement to its frontend.
+    """Return one outcome for each pending acknowledgement that frontend `f` could receive.
 
     The outcome has new values for the state variables `pending`, `acked` and `next`.
     """
@@ -428,7 +428,7 @@ def seal(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Deliver a fence's answer, and seal the segment unless it is sealed already.
+    """Deliver a fence's answer, and seal the segment if open; with `has_defect`, at `offset`.
 
     The outcome has new values for the state variables `answers`, `cp`, `view`, `cached`, `owed`
     and `next`.
@@ -447,7 +447,7 @@ def seal(
 
 
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
-    """Refresh a frontend's view from the control plane.
+    """Refresh a frontend's view and drop its head if sealed; no outcome if nothing changes.
 
     The outcome has new values for the state variables `view`, `cached` and `next`.
     """

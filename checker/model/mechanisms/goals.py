@@ -419,7 +419,7 @@ def has_over_two_batches(world: World) -> bool:
     ),
 )
 def a_family_is_written_to(view: View) -> bool:
-    """[RNG-47, PRD-3] Return whether the newest ranges have segments, and their parents records."""
+    """[RNG-47, PRD-3] Return whether the newest ranges have segments, and parents with records."""
     blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
@@ -461,7 +461,7 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
 
 @goal("control", copied=lambda world: world.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
-    """[HEA-11] Return whether a segment is sealed, and any segment has a changed primary."""
+    """[HEA-11] Return whether some segment is sealed and some segment has a new primary."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
     listed = topic_listing(view)
     is_sealed = any(segment.state is State.SEALED for _, segment in listed)
@@ -647,7 +647,7 @@ def can_lose_answers(world: World) -> bool:
 
 
 def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
-    """Return how many commands were applied although their callers were told that they failed."""
+    """Return how many commands were applied although their callers got an indefinite refusal."""
     listed = whole(catalog_of(view))
     heard = (each for slot in slots if slot is not None for each in slot.heard)
     return sum(

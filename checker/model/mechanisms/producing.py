@@ -52,7 +52,7 @@ def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield for each batch (variables read, test) to detect that the segment bound blocks it."""
+    """Yield, per batch, the variables to read and a test of whether the segment bound blocks it."""
     for slot, records in world.records.items():
         batch = BatchSteps(world, rules, slot, records)
         yield batch.told, batch.hits_segment_bound
@@ -127,7 +127,7 @@ class BatchSteps:
         planned, sent, calls = self._plan_batch(front, slot, plane)
         if plane.was_asked or not isinstance(sent, Sent):
             return ()
-        return [done(self._send_label(sent.dispatch, "sends"), (planned, sent), calls)]
+        return [done(self._label_for_send(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def register(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch, and let the frontend register a new segment at the control plane.
@@ -149,7 +149,7 @@ class BatchSteps:
         if sent.dispatch.segment_id.seq >= self.world.segments:
             return ()
         verb = "is refused, adopts" if plane.view == view else "opens"
-        return [done(self._send_label(sent.dispatch, verb), (planned, sent, plane.view), calls)]
+        return [done(self._label_for_send(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
     def hits_segment_bound(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
         """Return whether only the bound on segments keeps the batch from opening a segment."""
@@ -162,7 +162,7 @@ class BatchSteps:
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
     def open_unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
-        """Plan the batch and register a segment, but lose the registration's answer."""
+        """Plan a batch, but lose the registration's answer; no outcome if no segment can open."""
         if not self._may_plan(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
@@ -200,7 +200,7 @@ class BatchSteps:
         return [done(label, (heard, fate), calls)]
 
     def time_out(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a batch that is held for its segment's seal, if the rules let it go."""
+        """[ROL-42] Fail a batch held for its segment's seal, if the rules let the wait end."""
         waits = self._awaits_fence(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()
@@ -216,7 +216,7 @@ class BatchSteps:
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
-        """Return whether the batch is held and released, or new with all `earlier` ones begun."""
+        """Return whether a held batch may now retry, or a new one has all `earlier` ones begun."""
         if isinstance(slot, Held):
             is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
@@ -251,7 +251,7 @@ class BatchSteps:
             return f"{label}, and holds {self.slot}", Held(segment_id)
         return f"{label}, and fails {self.slot}", Failed()
 
-    def _send_label(self, dispatch: Dispatch, verb: str) -> str:
+    def _label_for_send(self, dispatch: Dispatch, verb: str) -> str:
         place = self.world.segment_name(dispatch.segment_id)
         if self.world.is_reshaped:
             return f"{self.name} sends {self.slot} to {place}"

@@ -127,7 +127,7 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def reshape_goals(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39, RNG-15] Yield the liveness goals of splits and merges.
+    """[ROL-39, RNG-15] Yield liveness goals, such as the completion of a split or a merge.
 
     A segment that was fenced for one is eventually sealed, and a refused split is retried.
     """
@@ -333,7 +333,7 @@ def no_head_is_fenced(view: View, logs: Logs) -> bool:
 
 
 def is_reshaped(view: View, *_parts: Hashable) -> bool:
-    """[RNG-10] Return whether the split or merge has happened, so that child ranges exist."""
+    """[RNG-10] Return whether the topic lists more than one range, as it does after a split."""
     return len(listed_ranges(view)) > 1
 
 
@@ -345,7 +345,7 @@ def may_try_again(_view: View, *parts: Hashable) -> bool:
 
 
 def is_undisturbed(view: View, *parts: Hashable) -> bool:
-    """[RNG-15] Return whether a split or merge can be tried again without interference.
+    """[RNG-15] Return whether a split or merge can be retried with fresh views and no faults.
 
     An attempt is left, none is in progress, and no other frontend has anything to do.
     """

@@ -39,7 +39,7 @@ Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
 
 
 def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every split and merge."""
+    """Yield the steps of every split and merge, and a coordinator's heal step if `is_healed`."""
     for name, parents in world.reshapers:
         yield from _ReshapeSteps(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:
@@ -59,7 +59,7 @@ class _ReshapeSteps:
     parents: RangeIds
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of the split or merge, in the order in which it takes them."""
+        """Yield the steps of the split or merge in order, then those of the allowed faults."""
         name, work = self.name, f"{self.name}.work"
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_fence_answer}
         title = f"{name} looks for a head"
@@ -95,7 +95,7 @@ class _ReshapeSteps:
             yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
-        """[ROL-23] Send a fence to the next parent's head; mark a parent without one as ready."""
+        """[ROL-23] Begin or go on reshaping: fence the next parent; without a head, it is ready."""
         parent = next((each for each in self.parents if each not in work.ready), None)
         if parent is None or self._is_command_due(work) or not (work.is_under_way or work.left):
             return ()
@@ -138,7 +138,7 @@ class _ReshapeSteps:
         ]
 
     def seal(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
-        """[ROL-48] Seal a parent range's head at the end that its fence returned."""
+        """[ROL-48] Seal a parent's head at the fence's end; if refused, abandon the reshaping."""
         fence = fence_of(work)
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed

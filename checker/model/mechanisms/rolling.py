@@ -68,7 +68,7 @@ class _FenceSteps:
     segment_id: SegmentId
 
     def steps(self, world: World) -> Iterator[Step]:
-        """Yield the steps of the fence, in the order in which they happen."""
+        """Yield the fence's steps in the order in which they happen, then its allowed faults."""
         name, place = self.name, self.place.part
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
@@ -144,7 +144,7 @@ class _FenceSteps:
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Take a fence's answer without a command, as the view already has the seal."""
+        """[ROL-46] Take a fence's answer if the view already has the seal; else give no outcome."""
         plane = offline_plane(self.rules, front.view)
         settled, _, calls = self._record_answer(front, fence, plane)
         if plane.was_asked:
@@ -164,7 +164,7 @@ class _FenceSteps:
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
     def time_out(self, front: Frontend, _fence: Fence | None) -> Outcomes:
-        """Let the timeout of a sent fence pass, whether or not the fence is still under way."""
+        """Time out the frontend's sent fence, even if still under way; no outcome if none waits."""
         range_id = self.segment_id.range_id
         roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
         rolling, awaited = front.rolling, front.fencing

@@ -21,7 +21,7 @@ PAST = Millis(-1)
 
 
 def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
-    """Return whether a segment is not the last in the view: only then may it expire."""
+    """Return whether a segment may expire: true unless it is the last that the view lists."""
     return topic_listing(front.view)[-1][0] != segment_id
 
 

@@ -155,7 +155,7 @@ class SearchedState(Queries):
         return self.parts[places[segment_id.seq]] if segment_id.seq < len(places) else None
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-        """Return a segment's log or None: `broker`'s if any may be primary, else the primary's."""
+        """Return a segment's log on its primary (on `broker`, if primaries vary), or None."""
         if self.layout.replicas:
             assert broker is not None, "here any broker may be the primary"
             return self.copies_by_broker(segment_id).get(broker)
@@ -241,6 +241,7 @@ class SearchedState(Queries):
             yield batch, _queue_at(self.plane, self.parts["logs"], position)
 
     def changed_queues(self) -> Iterator[tuple[None, Queue, Queue]]:
+        """Yield None and each key's records before and after the step, changed or not."""
         old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.parts))
         for position in map(Position, range(listed_ranges(self.plane)[0][1].keyspace_size)):
             yield None, _queue_at(*old, position), _queue_at(*new, position)
@@ -250,7 +251,7 @@ class SearchedState(Queries):
         return self.parts["consumer"].delivered  # type: ignore[no-any-return]
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
-        """Yield the range in which the consumer reads, and its cursor, unless it is in none."""
+        """Yield the range that the consumer's cursor points into, if any, with the cursor."""
         consumer = self.parts["c1"]
         sources, cursor = sources_of(self.reader(), consumer.range_id), consumer.cursor
         if isinstance(cursor, Cursor) and cursor.source < len(sources):

@@ -140,7 +140,7 @@ def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
 
 
 def _guard_for(conditions: Conditions) -> Guard | None:
-    """Return a guard that each state variable meets its condition; None without conditions."""
+    """Return a guard that tests each state variable's condition; None if there are none."""
 
     def all_hold(*values: object) -> bool:
         return all(map(call, conditions.values(), values))

@@ -59,7 +59,7 @@ class LogSlot:
         return held or Copies(Log(start), Log(start))
 
     def with_copies(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """Return `held`, the value of this state variable, updated with a segment's copies."""
+        """Return this variable's new value: `copies`, or the map `held` with the primary's log."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 

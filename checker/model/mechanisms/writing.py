@@ -256,7 +256,7 @@ class _TopicChanges:
     def _plan(
         self, topic: Topic, record: vocabulary.Record
     ) -> Iterator[tuple[Topic, vocabulary.Dispatch, Recorder]]:
-        """Plan a batch of one record, and yield the new state, the batch to send and the events.
+        """Refresh, plan a batch of one record, and yield the new state, batch and events.
 
         Nothing is yielded if the frontend refuses the batch.
         """
@@ -301,7 +301,7 @@ def _refresh(calls: Recorder, topic: Topic) -> Topic:
 
 
 def _seal_head(calls: Recorder, topic: Topic, seq: int) -> Topic:
-    """Fence and seal the frontend's head of range `seq`, if it has a log; return the new state."""
+    """Fence and seal the cached head of range `seq`, if that head has a log; return the state."""
     roll = calls.active_roll(topic.front, range_of(seq))
     if roll is None or roll.segment_id not in topic.logs:
         return topic

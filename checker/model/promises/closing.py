@@ -62,7 +62,7 @@ def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
 def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
     """Record that a fence is no longer under way, and whether its answer was recorded.
 
-    If its sender hears of a failure although the segment is closed, that fault has left a trace.
+    If the fence has closed the segment but its sender gives up, that counts as a lasting fault.
     """
     history, own = observer.history, {(fact.who, fact.segment_id)}
     if fact.is_given_up and own <= history.closing:

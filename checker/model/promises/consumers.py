@@ -13,7 +13,7 @@ from malachi_model.spec.vocabulary import Count, Offset, Record, Skip
 
 
 def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
-    """Record a consumer's pages, and tell the invariants what it got and what it must get."""
+    """Record a consumer's pages. If `fact.is_judged`, pass its records to the invariants."""
     streams = tuple(extend_stream(observer, fact, each) for each in fact.ranges)
     if not fact.is_judged:
         return
@@ -47,7 +47,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
 
 
 def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
-    """Record the pages `got` for a consumer's range, and return all that it has received there."""
+    """Mark the records in `got` as seen; return the extended stream, saved for a named consumer."""
     key = (fact.consumer, got.range_id)
     mark = observer.history.bookmarks.get(key, Bookmark())
     records = [one for page in got.pages for one in page.records]
@@ -87,7 +87,7 @@ def deleted_records(observer: Observation, fact: facts.Consuming) -> frozenset[W
 def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
-    """Yield the records, adding a suffix to the value of each that the network duplicated."""
+    """Yield the records, adding a suffix to each network duplicate that is not yet in `mark`."""
     written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:
@@ -101,7 +101,7 @@ def mark_duplicates(
 
 
 def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
-    """Yield the skips (reported gaps); counted ones in range 0 lose offsets below the first."""
+    """Yield the skips; in range 0, cut offsets below `first_offset` from skips of known size."""
     for skip in skips:
         below = observer.configuration.first_offset - skip.from_offset
         if below <= 0 or skip.source_range_id.seq or skip.offsets is None:

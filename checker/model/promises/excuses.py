@@ -106,7 +106,7 @@ def may_fail(observer: Observation, name: str = "") -> bool:
 
 
 def excuse_pending(observer: Observation, *, everybody: bool = False) -> None:
-    """Let pending produces fail at each frontend that may fail now; with `everybody`, at each."""
+    """Excuse the pending produces of each frontend that may fail now, or of all if `everybody`."""
     for name, told in observer.exposures.items():
         if told.unexcused and (everybody or may_fail(observer, name)):
             observer.expose(name, unexcused=frozenset())
@@ -140,7 +140,7 @@ def on_changed(observer: Observation, fact: facts.Changed) -> None:
 
 
 def on_settled(observer: Observation, fact: facts.Settled) -> None:
-    """Stop excusing failures by earlier faults, forget pending fences, and make seals due now."""
+    """Stop excusing failures by past faults, forget pending fences, and make all seals due now."""
     closed_by = observer.history.closed_by
     now = {each: fact.now for each, time in closed_by.items() if time is None}
     observer.update(closed_by=closed_by.update(now), is_disturbed=False)

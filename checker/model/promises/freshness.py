@@ -78,7 +78,7 @@ def on_recovery_discarded(observer: Observation, fact: facts.RecoveryDiscarded) 
 def due_without_end(observer: Observation) -> frozenset[Written]:
     """[RFR-22] Return the records that the frontend must deliver from ranges of unknown end.
 
-    The primaries did not answer, so the frontend must refuse reads instead of leaving them out.
+    The frontend must refuse reads of these ranges, and may not leave the records out.
     """
     told = observer.exposure
     known = told.ends | told.old_ends

@@ -12,7 +12,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 def on_requested(observer: Observation, fact: facts.Requested) -> None:
-    """Record the delivery order of a produce's records; the produce may fail only if excused.
+    """Note the delivery order of a produce's records, and whether they have an excuse to fail.
 
     They come after the acknowledged records of their key, and keep their order within the
     batch.
@@ -56,7 +56,7 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
-    """Record that acknowledged records must be delivered; queue the reply for the invariants."""
+    """Queue the reply for the invariants; promise its records, unless any of them was deleted."""
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
@@ -108,7 +108,7 @@ def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
 
 
 def _majority_margin(holding: Holding) -> tuple[int, int]:
-    """Return a sort key that puts first the record whose copies are furthest from a majority."""
+    """Return a sort key that puts first the record that lacks the most copies for a majority."""
     return 2 * holding.copies - holding.replication_factor, holding.copies
 
 
@@ -146,7 +146,7 @@ def on_expired(observer: Observation, fact: facts.Expired) -> None:
 
 
 def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
-    """Stop requiring a deleted topic's records and settings, if its deletion was requested."""
+    """If a topic's deletion was requested, stop requiring its data; let pending produces fail."""
     history = observer.history
     if fact.topic not in history.doomed:
         return

@@ -71,7 +71,7 @@ class Protocol:
         return rules_with(self.repairs)
 
     def new_player(self, seed: int, script: Script) -> Player:
-        """Return the player for the run of a seed, in the cluster of `script`."""
+        """Return the player for a seed's run; a multiple of `TRACED` gets a `TracedPlayer`."""
         return (Player if seed % TRACED else TracedPlayer)(script, self.rules)
 
     def play(self, seed: int) -> Player:

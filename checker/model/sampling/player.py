@@ -54,7 +54,7 @@ class Player(Cluster):
         self._drawn: list[str] = []
 
     def situation(self) -> Situation:
-        """Return the current state in the form from which acts list their possible lines."""
+        """Return the current state as a `Situation` in which acts offer all sensible arguments."""
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, wipes = not self.messages, self.callers.wipes
         return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)

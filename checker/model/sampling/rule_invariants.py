@@ -77,7 +77,7 @@ class TracedPlayer(Player, Traced):
         self._before = Instant(self.control)
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run a task; unless a hole was met, add the rules' invariants it breaks to `broken`."""
+        """Run a task; unless a hole was met, add breaches that no finding explains to `broken`."""
         sent, found = super().run_and_judge(task), set[str]()
         for event, after, also in () if self.history.holes else self.events:
             for invariant, findings in self._judge.check_event(event, self._before, after, also):
@@ -90,7 +90,7 @@ class TracedPlayer(Player, Traced):
 
 
 def first_violation(script: Script, rules: Rules) -> tuple[int, frozenset[str]]:
-    """Play a script's `steps`; return when invariants of the rules first break, and their names.
+    """Play a script's `steps`; return a number, and the rules' invariants that break first.
 
     The number counts the transitions before the one that breaks them. The audit is one.
     """

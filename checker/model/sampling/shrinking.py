@@ -27,7 +27,7 @@ class Shrinker:
         self._trials = 0
 
     def shrink(self) -> Player:
-        """Remove acts, faults and settings while the run still fails; return its last player."""
+        """Remove acts, faults and settings while the run still fails; return the smallest run."""
         before = None
         while before != (size := _run_size(self.smallest)):
             before = size
@@ -44,7 +44,7 @@ class Shrinker:
         return self.smallest
 
     def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
-        """Play these steps if trials remain; keep a simpler failing run; return whether kept.
+        """If trials remain, play `steps`; keep a simpler run that still fails and return True.
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """
@@ -67,7 +67,7 @@ class Shrinker:
 
 
 def _is_possible(step: RunStep, player: Player) -> bool:
-    """Return whether a step's message is under way, or its act offers the step's line."""
+    """Return whether a step can be taken now: its message is in transit or its act is offered."""
     if not step.line:
         return step.take_task(player.messages)[1] != player.messages
     offered = ACTS[parse_task(step.line, is_whole=False).name].lines(player.situation())

@@ -197,7 +197,7 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
 
 
 def scope_entry(name: str) -> Mapping[str, Any]:
-    """Return a scope's entry in `scopes.toml`, under any equivalent name; empty if unlisted."""
+    """Return a scope's `scopes.toml` entry, size blanked, by any equivalent name; else empty."""
     alike = (
         entry for each, entry in _unsized_entries().items() if parse_name(each) == parse_name(name)
     )
@@ -251,7 +251,7 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
 
 
 def settings_named(name: str) -> World | None:
-    """Return the world settings for a scope's name, whatever its mode; None if it is unknown.
+    """Return the world settings for a scope's name; None if it is unknown or not supported.
 
     Settings after a colon change the bounds. `batches` and `refreshes` have a number for each
     frontend, as in `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
@@ -287,7 +287,7 @@ def settings_named(name: str) -> World | None:
 
 
 def name_of_run(script: Script, repairs: Collection[str]) -> str:
-    """Return the name of a scope that is one run: it holds the script's settings and `steps`."""
+    """Return the name of a one-run scope, made of the changed settings, steps and repairs."""
     said = [f"{key}={value}" for key, value in changed_settings(script).items() if key != "steps"]
     name = f"{RUN}:{','.join([*said, 'steps='])}{'; '.join(script.steps)}"
     return with_repairs(name, repairs) if repairs else name
@@ -419,7 +419,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 
 
 def _with_budget(world: World, name: str, number: int) -> World | None:
-    """Return the settings of a scope with a consumer, with the budget `name` set to `number`.
+    """Return a consumer scope's settings with the budget `name` set to `number`.
 
     Return None if the scope has no such budget.
     """

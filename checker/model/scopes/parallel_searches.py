@@ -103,7 +103,7 @@ class Searches(ExitStack):
             complain(f"verdicts are not cached: {reason}")
 
     def _stored(self, task: "Job | Sample", described: object) -> Any:  # noqa: ANN401 - a report or a tally
-        """Return the cached result of what `described` computes, or None; keep the task's key."""
+        """Return the cached result for `described`, or None; remember the task's cache key."""
         if self._verdict_cache is None:
             return None
         try:
@@ -140,7 +140,7 @@ class Searches(ExitStack):
         return report
 
     def _run_and_cache(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
-        """Search the job's model with `how`; return the report, and any reason not to cache it."""
+        """Search with `how` and cache the report; return it and any reason why caching failed."""
         verdicts, key = self._recording_cache, self._keys.get(job)
         if verdicts is None:
             return how(job.build()), None
@@ -152,7 +152,7 @@ class Searches(ExitStack):
         return report, verdicts.write(key, report)
 
     def _play_and_cache(self, sample: "Sample") -> "tuple[Tally, str | None]":
-        """Play a sample; return its tally, and any reason not to cache it."""
+        """Play a sample and cache a finished result; return its tally and any caching problem."""
         verdicts, key = self._recording_cache, self._keys.get(sample)
         if verdicts is None or key is None:
             return sample.play(), None

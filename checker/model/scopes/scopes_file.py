@@ -97,7 +97,7 @@ def read_entries() -> Mapping[str, Table]:
 
 
 def error_at(scope: str, words: str, reason: str) -> DataFileError:
-    """Return an error that points at a line of a scope's entry in `scopes.toml`.
+    """Return an error at a line of a scope's `scopes.toml` entry; no line for a `steps=` name.
 
     It is the entry's first line that contains `words`, or else its heading.
     """
@@ -208,7 +208,7 @@ def _unknown_words(
 
 
 def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
-    """Yield (key, reason) for each key of `table` that is unknown or has the wrong type."""
+    """Yield (key, reason) per unknown key, then per wrong type; an unknown key then raises."""
     yield from _unknown_words("setting", table, examples)
     for key, value in table.items():
         if not _has_type_of(value, examples[key]):
@@ -225,7 +225,7 @@ def _has_type_of(value: object, example: object) -> bool:
 
 
 def _type_name(example: object, plural: str = "") -> str:
-    """Name in words the type of `example`; a tuple lists alternatives, a list its items' type."""
+    """Name the type of `example` in words; a tuple stands for any one of its items' types."""
     if isinstance(example, tuple):
         return " or ".join(_type_name(each, plural) for each in example)
     inner = f" of {_type_name(example[0], 's')}" if isinstance(example, list) else ""

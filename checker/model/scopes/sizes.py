@@ -33,7 +33,7 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
 
 
 def depth_mismatch_text(scope: Scope, report: Report) -> str:
-    """Name the first depth whose state count differs from `layers.txt`; empty if none does."""
+    """Name the first depth whose state count differs from a usable `layers.txt` entry, or ""."""
     recorded = recorded_layers(scope)
     for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
         if recorded and old != new:
@@ -42,7 +42,7 @@ def depth_mismatch_text(scope: Scope, report: Report) -> str:
 
 
 def record_sizes(reports: Mapping[str, Report]) -> list[str]:
-    """Write the reports' sizes to `scopes.toml` and `layers.txt`; return the scopes written."""
+    """Write unreduced searches' sizes to `scopes.toml` and `layers.txt`; return their scopes."""
     path = FOLDER / "scopes.toml"
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
     before, lines, recorded = _read_layers_file(), [HEADING], []

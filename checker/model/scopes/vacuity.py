@@ -33,7 +33,7 @@ def why_never_met(law: str) -> str:
 
 
 def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a message for each difference between what a search covered and what is recorded.
+    """For an unreduced search that holds, yield each way its coverage differs from the record.
 
     There are three kinds. A finding that the scope lists did not occur. A precondition was never
     met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml` says that it

@@ -110,7 +110,7 @@ class PageStream:
         self.commits = dict([*others[-1:], (client, line)])
 
     def begin_page(self, line: int, asked: Consume) -> ReadPage:
-        """Return an empty page for a new consume call, and note if it is part of a final read."""
+        """Return an empty page for a consume call, with its excuses for gaps; note a final read."""
         reader, parent = asked.client, self._parent_page(asked)
         gaps: tuple[Excuse, ...] = ()
         if asked.origin is None:
@@ -170,7 +170,7 @@ class PageStream:
             self._index_cursor(page.cursor, page)
 
     def _link_if_repeated(self, page: ReadPage) -> None:
-        """Give a page requested without a cursor the parent of an earlier page that it repeats.
+        """Link a cursorless page to an earlier one's parent, if its first record was sent once.
 
         If an earlier such page of the same reader began with the same record, this page continues
         from the same place as that one.
@@ -180,7 +180,7 @@ class PageStream:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
 
     def _attach_page(self, page: ReadPage) -> None:
-        """Add a page to its parent's children or to the roots; hash all records up to it."""
+        """Add a page to its parent or the roots; update its digest and the parent's `is_end`."""
         parent = page.parent
         before = 0 if parent is None else parent.digest
         if before is not None and not page.gaps:
@@ -198,7 +198,7 @@ class PageStream:
             parent.is_end = False
 
     def _index_cursor(self, cursor: str, page: ReadPage) -> None:
-        """Index a page by cursor; record a dispute if different records led to the same cursor."""
+        """Index a page by cursor; unless repeats are allowed, note if other records led there."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.allows_repeats:  # there a cursor is several places
             return
@@ -311,7 +311,7 @@ class ReaderState:
         self.restore(empty)
 
     def _note_gaps(self, page: ReadPage) -> None:
-        """Note the reasons why records may be missing at a page, before its records are added."""
+        """Note why records may be missing at a page, and where the reads without a gap begin."""
         if page.gaps:
             self.gaps = self.gaps | dict.fromkeys(page.gaps, page.line)
             self.skips += page.skipped
@@ -344,7 +344,7 @@ class ReaderState:
         return None if copy in self.got or copy.begun > page.line else copy
 
     def _is_excused(self, copy: RecordCopy, page: ReadPage) -> bool:
-        """Return whether the reader may have validly skipped `copy`, and received the next copy.
+        """Return whether skipping `copy` is excused, and the next copy could already be read.
 
         Each attempt to send a record may store one copy. The next attempt must have begun before
         the page was returned.

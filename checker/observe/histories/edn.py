@@ -52,7 +52,7 @@ def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tupl
 
 
 def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
-    """Yield the line number and unparsed text of each top-level EDN value. Raises HistoryError."""
+    """Yield each EDN value's line and text, unwrapping an outer list. Raises HistoryError."""
     text = history_files.join_lines(lines)
     at, end = 0, len(text.rstrip())
     if opening := OPENING.match(text):
@@ -71,7 +71,7 @@ def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
 
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
-    """Return the EDN value at `start` as text, with long strings shortened, and its end index."""
+    """Return the bracketed EDN text at `start`, with long strings shortened, and its end index."""
     parts, copied, depth, stop, dropped = [], start, 0, end, 0
     for token in TOKEN.finditer(text, start, end):
         at, to = token.span()

@@ -70,7 +70,7 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
 def unwrap_object(
     found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
-    """Yield a JSON object if `is_wanted` accepts it, or else the objects and text nested in it."""
+    """Yield a JSON object if wanted; else search it for wanted objects and text with braces."""
     if is_wanted(found):
         yield LinePart(found, context)
         return
@@ -104,7 +104,7 @@ class Writers:
         self._known: dict[str, dict[frozenset[str], str]] = {}
 
     def identify(self, context: str, line: int, *, is_start: bool) -> str:
-        """Return the name of the tool that wrote a line, from the line's prefixes (`context`)."""
+        """Name the tool whose prefixes best match `context`; `is_start` may register a new one."""
         context = context and CHANGING.sub("", context)
         named = " ".join(map("".join, NAME.findall(context)))
         words, known = frozenset(WORD.findall(context)), self._known.setdefault(named, {})

@@ -62,7 +62,7 @@ class EndChecker:
         return list(self._homes.get(queue, ()))
 
     def compute_due_records(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
-        """Compute, for each stream, the records that a reader must have when it reaches the end."""
+        """Compute and store the records due at the end of each stream that has final readers."""
         due: dict[PageStream, list[HistoryRecord]] = {}
         for stream in streams:
             for record in self.known[stream]:
@@ -206,7 +206,7 @@ class EndChecker:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
     def _is_undecided(self, copy: RecordCopy, skipped: set[RecordCopy]) -> bool:
-        """Return whether the history leaves it undecided if a record was stored or lost."""
+        """Return True if the history does not show whether a record was stored or lost."""
         if copy in self._disputed or copy in self._excused[Excuse.RETENTION]:
             return True
         if copy.is_in_final:

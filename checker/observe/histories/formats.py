@@ -138,7 +138,7 @@ def is_native_json(text: str) -> bool:
 
 
 def json_objects_in(text: str) -> Iterator[dict[str, Any]]:
-    """Yield the JSON objects of a text that has one object per line, or is a single object."""
+    """Yield, parsed, each line that is a JSON object, and then the whole text if it is one."""
     lines = [line.strip() for line in text.split("\n")]
     for each in [*(line for line in lines if line.startswith("{")), text]:
         try:
@@ -167,7 +167,7 @@ def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
 
 
 def format_by_start(source: HistoryFile, text: str) -> Kind:
-    """Detect a file's format from `text`, the start of its first value. Raises HistoryError.
+    """Detect a file's format, native by default, from its first value. Raises HistoryError.
 
     That value may be invalid, or longer than `text`.
     """

@@ -153,7 +153,7 @@ class NativeHistory:
             self._positions.check_position(line, noted, asked, got.cursor)
 
     def judge_collected(self) -> HistoryVerdict:
-        """Judge the events collected so far, and return the verdict."""
+        """Judge the events so far, counting unanswered calls as lost; return the verdict."""
         verdict = self._verdict
         for asked, _ in self._open.values():
             verdict.calls[asked.op]["lost"] += 1

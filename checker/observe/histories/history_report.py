@@ -54,7 +54,7 @@ def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
 
 
 def undecided_reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
-    """Return the reasons why the verdict is undecided; none if the history is empty.
+    """Return the reasons why the verdict is undecided; emptiness alone is not one of them.
 
     If there are anomalies, a mere lack of evidence is not listed.
     """
@@ -145,7 +145,7 @@ def anomaly_json(anomaly: anomalies.Anomaly) -> dict[str, object]:
 
 
 def record_json(record: anomalies.AffectedRecord) -> dict[str, object]:
-    """Return a record, with the attempts to produce it, as JSON."""
+    """Return a record and the attempts to produce it as JSON, with long texts shortened."""
     return {
         "topic": shorten(record.topic),
         "key": record.key and shorten(record.key),

@@ -90,7 +90,7 @@ class PrintedOperations:
                 self.has_other_text |= self.damaged != number
 
     def _add_text(self, number: int, text: str, *, is_last: bool) -> None:
-        """Keep the EDN operation in a piece of text, and note a damaged one or other text."""
+        """Extract any EDN operation from `text`, and flag damage or other text in the rest."""
         begun = BEGINNING.search(text)
         if begun and set(FIELD.findall(text, begun.start())) == {"type", "process"}:
             end = len(text) if text.rfind("{") > text.rfind("}") else text.rfind("}") + 1
@@ -210,7 +210,7 @@ class JepsenHistory:
         self._end_operation(who, line, kind, entry)
 
     def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
-        """Close the open operation of process `who`, and record its sends, polls or assignment."""
+        """Close and record the open operation of `who`; this may erase its read positions."""
         began_line, began, asked = self._open.pop(who)
         name = term_text(asked["f"])
         if name not in KNOWN:
@@ -232,7 +232,7 @@ class JepsenHistory:
             self._record_assignment(who, name, kind, asked)
 
     def _record_assignment(self, who: str, name: str, kind: str, asked: Operation) -> None:
-        """Record an operation after which a process reads other keys, or from other offsets."""
+        """Record a change of what a process reads, and forget its positions even if it failed."""
         self._forget_positions(who)
         if name == "subscribe":
             self._subscribed.add(who)

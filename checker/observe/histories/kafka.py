@@ -372,7 +372,7 @@ class ClientLogParser:
         self._is_assigned = self._is_commit_refused = False
 
     def _on_start_or_stop(self, line: int, *, is_end: bool) -> None:
-        """End the tool's current session at a startup or (`is_end`) shutdown, and begin another."""
+        """Begin a new session at a tool's start or stop (`is_end`); two stops in a row raise."""
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error_at(line, said)
@@ -387,7 +387,7 @@ class ClientLogParser:
         self._unsummed.clear()
 
     def _record_send(self, line: int, found: dict[str, Any]) -> None:
-        """Record a finished send. After an error, the record may still have been stored."""
+        """Record a finished send; after an error or with acks=0, it may or may not be stored."""
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
         self._sends[found["name"]] += 1
@@ -461,7 +461,7 @@ def partition_of(found: dict[str, Any]) -> Partition:
 
 
 def integer_field(found: dict[str, Any], name: str) -> int:
-    """Return an integer field of an event. Raises TypeError if it has another type."""
+    """Return an event's integer field. Raises KeyError if absent, TypeError if of another type."""
     value = found[name]
     if type(value) is not int:
         raise TypeError(f"{name} is {quote(value)}, and not an integer")

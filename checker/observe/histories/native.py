@@ -192,7 +192,7 @@ class Calls:
         return self._clients.setdefault(client, client)
 
     def open_call(self, found: dict[str, Any]) -> int:
-        """Register the start of a call, and return a unique id for it."""
+        """Register a call's start and return a new id. Raises HistoryError if already open."""
         number = parse_count(found["invoke"], "invoke")
         client, process = found.get("client"), found.get("process")
         same = self._open.get(number)

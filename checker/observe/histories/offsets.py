@@ -79,7 +79,7 @@ class ReadRun:
 
     @property
     def first_offset(self) -> float:
-        """The offset at which this read started; -1 for the beginning of the partition."""
+        """The offset where this read began; -1 for the beginning, else `NEVER` if no pages."""
         return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
@@ -137,7 +137,7 @@ class PartitionRecord:
 def judge_offsets(
     logs: Iterable[PartitionLog], verdict: HistoryVerdict, everybody: list[Sighting]
 ) -> HistoryVerdict:
-    """Judge the sends and reads of each partition, and write the result into the verdict.
+    """Judge each partition's sends and reads into `verdict`; too much work leaves it unfinished.
 
     If the readers are known to have read everything between them, `everybody` holds the last line
     of each, and a record that none received is lost. Otherwise `everybody` is empty.
@@ -218,7 +218,7 @@ class PartitionJudge:
                     yield run, page, cell
 
     def _match_sends(self) -> None:
-        """Match each delivered (offset, value) pair to the send that stored it."""
+        """Match each delivered (offset, value) to its send, and set each record's times."""
         first = min((at for at, _ in self._cells), default=NEVER)
         others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
         below = [cell for cell in others if cell[0] < first]
@@ -237,7 +237,7 @@ class PartitionJudge:
                 record.due = min(record.due, page.time)
 
     def _match_unplaced(self, cells: list[Cell]) -> None:
-        """Match delivered (offset, value) pairs to sends of that value that logged no offset."""
+        """Match deliveries to sends that logged no offset; add acknowledged sends left over."""
         begins = {
             value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
             for value, attempts in self._unplaced.items()
@@ -268,7 +268,7 @@ class PartitionJudge:
         return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
     def report_anomalies(self, everybody: list[Sighting]) -> None:
-        """Report the partition's anomalies; if `everybody` is given, unread records are lost."""
+        """Report the partition's anomalies; with `everybody`, report unread records as lost."""
         for run in self._log.runs:
             self._judge_run(run)
         self._judge_shared_offsets()
@@ -333,7 +333,7 @@ class PartitionJudge:
             self._report("reordered", record, seen, how, highest[1])
 
     def _judge_end(self, run: ReadRun, end: Spot, beyond: list[PartitionRecord]) -> None:
-        """Report stored records as lost if a reader reached the end before their offsets.
+        """Report stored records beyond a read's end as lost; count uncertain ones as unread.
 
         A record counts as stored if it was acknowledged, or delivered earlier in a read that does
         not cover the whole partition.
@@ -393,7 +393,7 @@ class PartitionJudge:
         return record.seen or Sighting(sent.answered or sent.spot, sent.client, self._log.name)
 
     def _judge_unexplained(self) -> None:
-        """Report the delivered records that no send explains, as phantoms or duplicates."""
+        """Report phantoms and duplicates, unless a loss or an unlogged send may explain them."""
         log = self._log
         namesakes: defaultdict[str, list[PartitionRecord]] = defaultdict(list)
         for record in self._records if self._strangers else ():

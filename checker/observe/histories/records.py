@@ -156,7 +156,7 @@ class Ledger:
             )
 
     def compute_stored_times(self) -> None:
-        """Compute by when each record copy was certainly stored, once all deliveries are known."""
+        """Once all deliveries are known, compute by when each copy was stored; link batches."""
         for record in self.records.values():
             self._mark_acknowledged(record)
             for copy in record.copies:
@@ -172,7 +172,7 @@ class Ledger:
                 link_batch(attempt)
 
     def _mark_acknowledged(self, record: HistoryRecord) -> None:
-        """Mark as acknowledged and required as many copies of a record as its sends prove.
+        """Mark the copies of a record that acknowledged sends prove, and set when each is due.
 
         Each acknowledged send proves one more copy than had been delivered before it began.
         """

@@ -53,7 +53,7 @@ class StreamJudge:
         self._advice: dict[str, None] = {}
 
     def judge(self, streams: Sequence[cursor_chains.PageStream]) -> None:
-        """Check the pages that readers received from these streams, and report the anomalies."""
+        """Report the anomalies in these streams' pages; stop unfinished if it is too much work."""
         verdict, reading = self._verdict, self._reading
         self._ledger.make_copies()
         try:
@@ -225,7 +225,7 @@ class StreamJudge:
     def _check_order(
         self, copy: RecordCopy, page: ReadPage, last: cursor_chains.DeliveredCopy
     ) -> None:
-        """Report a record that is delivered after a record of its key that it should precede."""
+        """Report a record delivered out of its key's order, unless it is an allowed repeat."""
         reading = self._reading
         missing = reading.missing.get(copy)
         if missing is not None:

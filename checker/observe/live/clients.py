@@ -42,7 +42,7 @@ class TopicClient(ABC):
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
 
     async def ask(self, node: LiveNode, key: ApiKey, **fields: object) -> Fields:
-        """Send a request about the topic without recording it in the history. Raises CallError."""
+        """Wait for the rate limit, then send a request that the history omits. Raises CallError."""
         await self.recorder.throttle()
         return await node.ask(key, topic=self.topic, **fields)
 

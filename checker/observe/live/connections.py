@@ -167,7 +167,7 @@ class Connection:
             on_push(None)
 
     async def _listen(self, reader: asyncio.StreamReader) -> None:
-        """Read and handle frames until the connection ends."""
+        """Read and handle frames until the connection ends; an unreadable frame ends the run."""
         head = b""
         try:
             while True:
@@ -188,7 +188,7 @@ class Connection:
             self.close(describe_error(error))
 
     def _handle_frame(self, correlation: int, code: int, payload: bytes) -> None:
-        """Pass a frame to the request or the stream that waits for it. Raises FrameError."""
+        """Pass a frame to the request or stream that awaits it; raise FrameError if invalid."""
         if code > 1 or correlation > self._correlation or not (code or correlation):
             raise FrameError("it answers no request")
         key, answer, on_push = self._waiting.get(correlation, (ApiKey.AUTH, None, None))
@@ -264,7 +264,7 @@ class LiveNode:
         return await (await self.connection("reads")).ask(key, **fields)
 
     async def _connect(self, lane: Lane) -> None:
-        """Open a connection and log in; a refused login may end the run. Raises UnsentError."""
+        """Connect and log in, or raise UnsentError. A failure may delay logins or end the run."""
         access = self.access
         if self._nodes.trouble:
             raise UnsentError("the run has ended")

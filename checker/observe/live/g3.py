@@ -147,7 +147,7 @@ class G3(clients.TopicClient):
     async def fetch(
         self, name: str, routes: Routes, route: Route, token: bytes | None, most: int, asked: Fields
     ) -> Fields:
-        """Fetch and return the page of records after the position `token`.
+        """Fetch the page of records after `token`; on CallError, discard the cached routes.
 
         `asked` holds the fields to record for the call in the history. Its `cursor` is a function
         that converts the position after the page to the history's cursor.
@@ -176,7 +176,7 @@ class G3(clients.TopicClient):
         return RangeReader(self, name)
 
     def new_final_readers(self) -> list[TopicReader]:
-        """Return one reader for the final check: only a range's primary serves it."""
+        """Return a single reader for the final check, since only primaries serve ranges."""
         return [RangeReader(self, AUDITOR)]
 
     # The group
@@ -220,7 +220,7 @@ class G3(clients.TopicClient):
     async def _committed_position(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
-        """Return the consumer group's committed position in a range, as (token, decoded form).
+        """Ask a node for the group's position as (token, decoded form), and record the call.
 
         The server reveals it only when a stream is opened.
         """
@@ -313,11 +313,11 @@ class RangeReader(TopicReader):
         return is_empty
 
     async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
-        """Read one page of a range; return whether it was empty and no records remain."""
+        """Read a range's page; True if empty with no backlog. A bad position resets the reader."""
         place = self._places[route.number]
 
         def advance_cursor(position: tuple[int, int]) -> str:
-            """Note the reader's position in this range, and return its cursor for the history."""
+            """Note the position in this range; return the reader's cursor over all ranges."""
             said = f"{route.number}:{position[0]}.{position[1]}"
             self._places[route.number] = place._replace(said=said)
             self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
@@ -335,7 +335,7 @@ class RangeReader(TopicReader):
         return not page["records"] and not page["backlog"]
 
     async def _read_missing_topic(self, *, is_final: bool) -> bool:
-        """Confirm that the topic is missing, record that as an empty page, and return True."""
+        """Record an empty page and return True if a node also lacks the topic; else raise."""
         client, asked = self._client, self._history_fields(is_final=is_final)
         node = client.nodes.next_node()
         async with client.recorder.record(self.name, "consume", node, asked, None) as answer:

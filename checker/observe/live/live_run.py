@@ -147,7 +147,7 @@ async def run_live(
 async def _run_workload(
     client: TopicClient, settings: LiveSettings, watcher: Watcher, ran: RunFacts
 ) -> None:
-    """Run the clients and the faults, read the topic to its end, and fill in `ran`."""
+    """Run the clients and faults, then read to the end unless cut short; fill in `ran`."""
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
     faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)

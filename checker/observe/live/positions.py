@@ -65,7 +65,7 @@ def decode_token(token: bytes, topic: str) -> tuple[int, Position] | None:
 
 
 def _encode_integer(value: int) -> bytes:
-    """Encode an integer in Erlang's external term format."""
+    """Encode a non-negative integer of at most four bytes in Erlang's external term format."""
     return SMALL + U8.write(value) if value < 1 << 8 else INTEGER + U32.write(value)
 
 

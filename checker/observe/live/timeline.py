@@ -30,7 +30,7 @@ class FaultSpan(NamedTuple):
     error: str
 
     def overlaps(self, since: float, until: float) -> bool:
-        """Return whether the fault was on at any time between two seconds."""
+        """Return whether the fault was on at any time from `since` to `until`, in seconds."""
         return self.began <= until and since <= self.ended
 
 
@@ -125,7 +125,7 @@ class Timeline:
             yield from self._by_value.get(record["value"], ())
 
     def _note_start(self, number: int, asked: Fields) -> None:
-        """Add the send or commit that a call begins to the events of each anomaly it concerns."""
+        """When a send or commit begins, add it to the events of each anomaly that it concerns."""
         for life in self._tracked_records_in(asked):
             said = f"{asked['client']} sends it to {asked['node']}"
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
@@ -134,7 +134,7 @@ class Timeline:
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
 
     def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
-        """Add a call's outcome or page to the events of each anomaly that it concerns."""
+        """Add a call's outcome or page to the anomalies it concerns; ordinary pages are capped."""
         seconds = answer["time"] / 1000
         for life in self._tracked_records_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""

@@ -164,7 +164,7 @@ class Tracer:
                             note_position_cause(trail, event, is_back=is_back)
 
     def traced_anomalies(self) -> Iterator[TracedAnomaly]:
-        """Yield the first `FOLLOWED` anomalies with their causes. Judge the log first."""
+        """Yield the first `FOLLOWED` anomalies with causes; call this after judging the log."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
             found, where = found or guess_cause(trail, self._judge.report), ""

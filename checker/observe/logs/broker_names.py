@@ -39,7 +39,7 @@ class BrokerNames:
         self._is_met = False
 
     def rewrite_event(self, line: Line) -> bool:
-        """Turn an event's broker names into strings, in place; return if any but `node` changed."""
+        """Turn an event's broker names into strings in place; True if any but `node` changed."""
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._assign_name(node)
@@ -95,7 +95,7 @@ class BrokerNames:
                 self._rename_in_term(each)
 
     def _key_by_broker(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
-        """Convert a logged list of (broker, value) pairs to an object keyed by broker name."""
+        """Name the brokers in (broker, value) pairs, in place; if well formed, return a dict."""
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
         for each in filter(None, pairs):

@@ -80,7 +80,7 @@ class Consumers:
             self._add_loss_hint(new.place, range_id, text)
 
     def note_delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
-        """Note the records that a store returned, and warn if an offset's record changed."""
+        """Note how far a range was read, and warn if a remembered offset has another record."""
         source = self._progress_of(range_id)
         if source.read is None or source.read.offset < new.offset:
             source.read = new

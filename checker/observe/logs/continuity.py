@@ -225,7 +225,7 @@ def field_mismatch(range_id: RangeId, part: str, due: RangeStamp, now: RangeStam
 def unreachable_mismatch(
     range_id: RangeId, front: Frontend, now: RangeStamp, may: UnloggedCalls
 ) -> Mismatch | None:
-    """Return a mismatch if unlogged calls cannot lead from `front` to the logged state `now`."""
+    """Return a mismatch if unlogged calls cannot lead from `front` to `now`, ignoring the view."""
     due = RangeStamp._make(stamps.local_fields(front, range_id) + now[HELD:])
     if "roll" in may.kinds:
         due = due._replace(fence=now.fence)  # it may have been sent before the reference ran
@@ -335,7 +335,7 @@ class LastStamps:
         """
 
     def compare_stamp(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Compare the state `before` a call with the last logged one; store its call counts.
+        """Compare `before` with the last logged state; store the counts of unlogged calls.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
@@ -366,7 +366,7 @@ class LastStamps:
     def _mismatches(
         self, event: LogEvent, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
-        """Yield a range's changes that no unlogged call explains; note a seal that explains one.
+        """Yield a range's changes that no unlogged call explains; one seal excuses one range.
 
         The `clause` of each mismatch holds the name of the changed part, not a clause id.
         """

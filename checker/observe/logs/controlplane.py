@@ -145,7 +145,7 @@ class CommandLog:
         return command, reply
 
     def _compare_replicas(self, event: LogEvent, index: int, entry: Term) -> None:
-        """Check that two replicas of the control plane logged the same entry at one log index."""
+        """Report a violation if two control-plane replicas logged different entries at `index`."""
         known = self.versions.get(index)
         if known is None or known.entry is None:
             self._report.tally["commands", "an entry comes behind later ones"] += 1
@@ -157,7 +157,7 @@ class CommandLog:
             self._report.add_impossible(violation)
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
-        """Apply a command; on a wrong reply, forget the state and report it, unless undecidable."""
+        """Apply a command; if its reply is wrong, report that if certain, and forget the state."""
         due = self._apply(command)
         is_due = due == reply or write_reply(due) == write_reply(reply)
         if not is_due and self._repairs and not self._has_all_entries:
@@ -295,7 +295,7 @@ class CommandLog:
 
 
 def snapshot_fields(one: Segment | None) -> Term:
-    """Return a segment's start, length and replicas, for comparison with a snapshot."""
+    """Return a segment's start, length and replicas to compare with a snapshot, or "not listed"."""
     if one is None:
         return "not listed"
     return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}

@@ -143,7 +143,7 @@ class DeliveryChecker:
         self._count = 0
 
     def note_acknowledged(self, segment_id: SegmentId, new: Top) -> None:
-        """[RDG-37] Note an offset that was acknowledged, or read before its acknowledgement."""
+        """[RDG-37] Note an acknowledged or already read offset; keep the last `RECORDS` only."""
         if (known := self._segments.get(segment_id)) is None:
             known = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
             insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
@@ -201,7 +201,7 @@ class DeliveryChecker:
 
 
 def note_omitted(record: Top, omission: Omission, *, is_due: bool) -> bool:
-    """Note a segment's first omitted record; return False if an earlier page already covers it."""
+    """Note a segment's omitted record; return False if an earlier page omitted at least as far."""
     # The page that read a record may have failed, or dropped it for its key.
     is_certain = is_due and omission.is_certain and record.place.name not in PAGES
     new = Omitted(record.offset, record.place, omission)

@@ -99,7 +99,7 @@ def with_logged_placement(options: Options, seen: LoggedCall) -> Options:
     }
 
     def rank(segment_id: SegmentId, broker: Broker) -> int:
-        """Rank the logged replicas first, in their logged order."""
+        """Rank logged replicas first, in order; if none, use the first logged placement."""
         replicas = placed.get(segment_id) or next(iter(placed.values()), ())
         return len(replicas) - replicas.index(broker) if broker in replicas else 0
 

@@ -91,7 +91,7 @@ class FrontendLog:
         self._changed: tuple[EventPlace, ...] = ()
 
     def judge_event(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
-        """Judge one logged call of the frontend.
+        """Judge one logged call, forgetting earlier state after a gap or possible restart.
 
         If the call installs a view, `read` holds the state of each vnode that it read, as far as
         the control plane's log shows that.
@@ -238,7 +238,7 @@ class FrontendLog:
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
     def _note_learned_ends(self, seen: LoggedCall, front: Frontend, before: Stamp) -> None:
-        """[RFR-35] Note each range whose real end offset the frontend learns through this call.
+        """[RFR-35] Note each range whose real end this call reveals, until `RANGES` are noted.
 
         The call is rerun with all offset counters marked as guesses, to see which it confirms.
         """

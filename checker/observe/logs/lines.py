@@ -179,7 +179,7 @@ class LogFile:
             report.note_header(self._header)
 
     def parse_events(self, batches: Iterable[Batch]) -> Iterator[LogEvent]:
-        """Parse batches of numbered lines, and yield their events.
+        """Parse batches of numbered lines; yield their events, and report the file's flaws.
 
         Raises CommandError for a file of another format. Consecutive events in a batch are parsed
         together. Any other line, such as a header or a footer, is processed only after the events
@@ -223,7 +223,7 @@ class LogFile:
             return [error]
 
     def _parse_line(self, number: int, raw: bytes) -> Sequence[Item]:
-        """Return a line's objects, mapped if there is a mapping; text around them is ignored."""
+        """Return a line's JSON object, or the mapping's events for it; raise if it is damaged."""
         if raw.startswith(b"{"):
             try:
                 found = log_format.parse_json(raw)
@@ -246,7 +246,7 @@ class LogFile:
         return self._apply_mapping(number, raw, found)
 
     def _apply_mapping(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
-        """Return a line's events under the mapping, if any, and report doubtful lines."""
+        """Return a line's events under any mapping; report doubtful lines, drop a cut-off one."""
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.convert_line(found, raw) or [{}]
@@ -265,7 +265,7 @@ class LogFile:
         return lines
 
     def _refuse_binary(self, number: int, raw: bytes) -> None:
-        """Raise an error for a line that is compressed, binary or in another encoding."""
+        """Raise an error if a line is compressed, binary or in another encoding."""
         for magic, said in PACKED.items() if number == 1 else ():
             if raw.startswith(magic):
                 raise CommandError(f"{self._name} is {said}")
@@ -330,7 +330,7 @@ class LogFile:
             self._report_flaw("unfit", Exit.UNDETERMINED, self._unfit, said)
 
     def _read_header(self, number: int, line: Line) -> None:
-        """Parse a header line and make it the current header. Raises CommandError if invalid."""
+        """Parse and adopt a header, or raise CommandError. Reports a missing footer before it."""
         for ours, said in OTHERS.items():
             if line["format"].startswith(ours):
                 raise CommandError(f"{self._name} is {said}")
@@ -398,7 +398,7 @@ def drain_events(ahead: list[LogEvent]) -> list[LogEvent]:
 
 
 def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
-    """Return the JSON object embedded in a line, or None. Raises JSONDecodeError if damaged."""
+    """Return a line's JSON object, or None. Raises JSONDecodeError or MalformedError if damaged."""
     begun = OBJECT.search(raw)
     before = raw[: begun.start() if begun else None]
     if b'"event":' in before:

@@ -196,7 +196,7 @@ class LogEvent:
 
 
 def with_cache(read: Reader[Value]) -> Reader[Value]:
-    """Wrap a decoding function with a cache, so that equal JSON values are decoded only once."""
+    """Wrap a decoding function with a cache of its results, which is emptied when it is full."""
     known: dict[bytes, Value] = {}
 
     def read_cached(term: terms.Term, name: str) -> Value:

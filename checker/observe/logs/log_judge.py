@@ -157,7 +157,7 @@ class EventLogJudge:
         return all(index <= (logs[vnode].index if vnode in logs else 0) for vnode, index in needed)
 
     def _judge_queued(self, node: str, forced: int = 0) -> None:
-        """Judge those queued calls of a node whose control plane log entries have now been read.
+        """Judge a node's queued calls in order, until one lacks its control plane log entries.
 
         The first `forced` calls are judged even without their entries.
         """
@@ -169,7 +169,7 @@ class EventLogJudge:
             del self._waiting[node]
 
     def _judge_call(self, event: LogEvent) -> None:
-        """Judge a call of a frontend, and note what it shows of segments and consumers."""
+        """Judge a frontend's call and note what it shows; skip it if its arguments are missing."""
         node, op = event.node, event.name
         frontend = self._frontends.get(node)
         if frontend is None:
@@ -213,7 +213,7 @@ class EventLogJudge:
         frontend.time = event.place.time
 
     def _note_omissions(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
-        """Note which offsets a consumer's page omits.
+        """Note which offsets a consumer's page omits, and how far it read each ancestor range.
 
         The range's ancestors come from the stamp, or else from the control plane's log.
         """
@@ -244,7 +244,7 @@ class EventLogJudge:
         return read
 
     def _compare_replies(self, event: LogEvent) -> None:
-        """Check that each command of a call has the reply that the control plane logged."""
+        """Compare the reply to each answered command of a call with the logged reply, if any."""
         for effect in event.fields["effects"]:
             if effect["kind"] != "command":
                 continue
@@ -302,7 +302,7 @@ class EventLogJudge:
 
 
 def installs_view_as_read(event: LogEvent) -> bool:
-    """Return whether an `open` or `put_cache` installs its view as read, unaltered by repairs."""
+    """Return whether an `open` or `put_cache` installs a view that no repair alters."""
     return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
 
@@ -333,7 +333,7 @@ def command_indexes(event: LogEvent) -> Indexes:
 
 
 def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
-    """Return a command's vnode (control plane shard) and its log index there; 0 if unknown."""
+    """Return a command's vnode and log index; if unknown, the first vnode and index 0."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index

@@ -195,7 +195,7 @@ class LogReport:
             self.announce(sort, found)
 
     def add_flaw(self, sort: str, code: Exit, text: str) -> None:
-        """Count a problem with the log itself; keep and announce only the first of each sort."""
+        """Count a flaw of the log; keep the first of each sort, and warn unless its code is OK."""
         self.counts[sort] += 1
         if sort not in self.flaws:
             self.flaws[sort] = code, text
@@ -250,7 +250,7 @@ class LogReport:
             yield CheckedShare(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
-        """Return the exit code: 0 only if nothing failed and required checks were fully judged.
+        """Return the exit code: 0 needs required checks judged, and no flaw or forbidden harm.
 
         By default an invariant is required only if it applied at least once, because a correct log
         may lack some kinds of events, such as heals.
@@ -267,7 +267,7 @@ class LogReport:
         return worst(codes)
 
     def report_lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
-        """Yield the text report: up to `most` impossible events, harm, and what was not checked."""
+        """Yield the text report, listing at most `most` impossible events and `TOLD` harms."""
         for each in self.impossible[:most]:
             yield from each.report_lines("impossible")
         for each in self.harm[:TOLD]:

@@ -95,7 +95,7 @@ def reply_json(op: str, reply: object) -> Term:
 
 
 def first_mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Return the first difference of two JSON values, or None; objects compare by shared keys."""
+    """Return two JSON values' first difference, or None; ignore unshared keys and placeholders."""
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
     if isinstance(observed, dict) and observed.get("hash") is not None:
@@ -290,7 +290,7 @@ class LoggedStores(ways.PredictionEffects):
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Answer a read from any replica's logged answer; if none fits, record it and fail.
+        """Answer a read from any replica's logged answer, or else record the read and fail.
 
         Records take precedence over an `eof` or a failure.
         """
@@ -353,7 +353,7 @@ def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: 
 
 
 def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
-    """Return the mismatch between the logged reply and the allowed `reply`, or None."""
+    """Return how the logged reply differs from `reply`; None if it matches or was not logged."""
     found = first_mismatch("reply", reply_json(seen.op, reply), seen.reply)
     if found is None or seen.reply == UNSAID:
         return None

@@ -87,7 +87,7 @@ def compile_reference(term: str) -> Template:
         raise MalformedError(unknown("conversion", conversion, CONVERSIONS))
 
     def look_up(line: Line) -> object:
-        """Return the value of the referenced field in a line, converted if requested."""
+        """Return the field, converted if asked; an absent one raises, unless it is optional."""
         values = [one for each in paths.split("|") if (one := value_at(line, each)) is not MISSING]
         value = next((each for each in values if each is not None), None)
         if value is None and values and not conversion:
@@ -170,7 +170,7 @@ class LogMapping:
         return not (self.ignores(said[:start]) and self.ignores(said[end:]))
 
     def convert_line(self, value: Line | None, raw: bytes) -> list[Item]:
-        """Convert a raw line and its JSON `value` to events or errors; `{}` stands for no event."""
+        """Convert a line to events or errors; `{}` means no event. May raise MalformedError."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:

@@ -37,7 +37,7 @@ def replace_surrogates(raw: bytes) -> bytes:
 
 
 def log_records_in(request: Line) -> Iterator[Line]:
-    """Yield each log record of an export request, with its OpenTelemetry resource and scope.
+    """Yield each OpenTelemetry log record with its resource and scope; drop 0 or null fields.
 
     Raises MalformedError if the structure around the records is invalid.
     """
@@ -83,7 +83,7 @@ def objects_under(term: Line, key: str) -> list[Line]:
 
 
 def pairs_to_dict(term: object, key: str) -> Line:
-    """Convert an OpenTelemetry list of key-value pairs to an object, skipping invalid entries."""
+    """Convert the OpenTelemetry key-value list at `term[key]` to a dict; skip invalid entries."""
     pairs = term.get(key) if isinstance(term, dict) else None
     return {
         one["key"]: unwrap_value(one.get("value"))

@@ -123,7 +123,7 @@ class Segments:
         return any(begin < until and since < end for begin, end in self._gaps)
 
     def note_snapshot(self, event: LogEvent, listed: Mapping[SegmentId, Segment]) -> None:
-        """Record the facts about the active segments in a snapshot of the control plane."""
+        """Record the active segments of a control plane snapshot, unless already registered."""
         for one, segment in listed.items():
             if segment.length is None and not (facts := self.facts_of(one, event.until)).registered:
                 facts.registered = segment.start_offset, event.place
@@ -146,7 +146,7 @@ class Segments:
         return facts
 
     def note_command(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
-        """Update what is known of a segment from a logged control plane command."""
+        """Update what is known of a segment from a logged registration or change of replicas."""
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
             facts = self.facts_of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
@@ -194,7 +194,7 @@ class Segments:
             self._report_or_defer(one, self._facts[one])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
-        """Raise the lowest start of a range's next segment to `edge`; keep `SEGMENTS` ranges."""
+        """Note that a range's next segment starts at or above `edge`; may forget an old range."""
         self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
         if len(self._edges) > SEGMENTS:
             self._edges.popitem(last=False)
@@ -215,7 +215,7 @@ class Segments:
             self._created.popitem(last=False)
 
     def _note_segment_deleted(self, event: LogEvent, one: SegmentId) -> None:
-        """Note that the control plane deleted a segment."""
+        """Note that the control plane deleted a segment, unless the deletion is a repeat."""
         facts = self.facts_of(one, event.until)
         is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
         if is_over and not self._has_gap(facts.deleted.time if facts.deleted else inf):
@@ -225,7 +225,7 @@ class Segments:
             del self._edges[one.range_id]  # the control plane forgets that edge too
 
     def _note_topic_deleted(self, event: LogEvent, topic: str) -> None:
-        """Note that the control plane deleted a topic with all its segments."""
+        """Note that a topic and its segments were deleted; warn of records consumers skipped."""
         self.consumers.check_and_forget(topic)
         for one, facts in self._facts.items():
             if one.range_id.topic == topic:
@@ -237,7 +237,7 @@ class Segments:
             self.facts_of(segment_id, event.until).dropped[event.node] = event.place
 
     def note_answer(self, event: LogEvent, copy: CopyState) -> None:
-        """Update a segment's facts from an answer that a store logged.
+        """Update a segment's facts from a store's logged answer, and note any loss of records.
 
         Then check again the answers that other nodes reported and that no store had confirmed.
         """
@@ -271,7 +271,7 @@ class Segments:
     def note_acknowledged(
         self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
     ) -> None:
-        """Record that a frontend learned that a batch is stored, up to the offset `last`."""
+        """Record an acknowledged batch that ends at `last`; note a loss if another ended there."""
         facts, place = self.facts_of(segment_id, event.until), event.place
         self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
@@ -307,7 +307,7 @@ class Segments:
                 facts.unanswered = read.offset, event.place
 
     def note_read(self, event: LogEvent, read: ReadEffect, records: tuple[Record, ...]) -> None:
-        """Record that a store returned records for a consumer's page."""
+        """Record that a store returned records for a page, and count them as acknowledged."""
         facts, place = self.facts_of(read.segment, event.until), event.place
         taken = facts.appended.get(read.primary)
         if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.place.time:
@@ -320,7 +320,7 @@ class Segments:
             self.delivery.note_acknowledged(read.segment, Top(*last, facts))
 
     def _batch_ending_at(self, segment_id: SegmentId, last: int) -> LoggedBatch:
-        """Return what is known of the batch that ends at an offset, creating it if needed."""
+        """Return the batch ending at `last`, adding it if new; past `CLAIMS`, drop the oldest."""
         if len(self._batches) > CLAIMS:
             self._batches.popitem(last=False)
         return self._batches.setdefault((segment_id, last), LoggedBatch())
@@ -355,7 +355,7 @@ class Segments:
         self.decide_claims()
 
     def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
-        """Return the store events that support a reported answer, or else the report itself."""
+        """Return the events that support an answer; the answer's own if its append is unknown."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
@@ -546,7 +546,7 @@ class Segments:
         return own if is_apart else last
 
     def _judge_losses(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
-        """Decide whether a segment lost acknowledged records, and report the result."""
+        """Judge and report if a segment lost acknowledged records; if not, judge the pages read."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)

@@ -128,7 +128,7 @@ def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
 
 
 def frontend_of(stamp: Stamp) -> Frontend:
-    """Build a frontend from a logged state. Its journal is empty."""
+    """Build a frontend from a logged state, with unknown options and no journal entries."""
     offsets = sequences = heads = rolling = fencing = EMPTY
     waiting: frozenset[RangeId] = frozenset()
     for each, (counter, sequence, head, roll, fence, waits, _, _) in stamp.ranges.items():

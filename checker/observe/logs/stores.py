@@ -101,7 +101,7 @@ class StoreJudge:
         return after
 
     def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
-        """Report an event that changes a copy as no correct store can; count the check."""
+        """Report a copy's impossible change, or count it as undecided if events may be missing."""
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
@@ -123,7 +123,7 @@ class StoreJudge:
 
 
 def is_written_back(event: LogEvent, before: CopyState, after: CopyState) -> bool:
-    """[REP-20] Return whether a fenced copy gets a tail, which leaves its answers as they are."""
+    """[REP-20] Return whether a `copy` event extends a fenced copy, with the repair write-back."""
     is_growing = event.name == "copy" and before.is_fenced and after.end > before.end
     return is_growing and "write-back" in event.header.repairs
 

@@ -106,7 +106,7 @@ def harm_kinds(run: SeedRun) -> set[str]:
 
 
 def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
-    """Return a run's first harm that a replay by the reference lacks, or else worse service.
+    """Return a run's first harm that the reference avoids, else its worse service, else None.
 
     Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
     out, the reference replays the run `controls` more times with slightly different timing, and
@@ -154,14 +154,14 @@ def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
 
 
 def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
-    """Return the findings whose remedy, applied to every frontend, removes this harm of a run."""
+    """Return findings whose remedy, on all frontends, ends a harm of the unrepaired reference."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
     for op, several in remedied_calls().items():
         for each in several:
             calls.setdefault(each.findings, {})[op] = each.operation.run
 
     def is_harmed(member: LocalMember) -> bool:
-        """Return whether the harm remains when this implementation runs every frontend."""
+        """Replay with `member` as all frontends; True on harm (the same kind, if isolated)."""
         twin = replay_with(run, member)
         if harm.kind in all_invariants():
             check_invariants(twin, [member] * run.schedule.shape.frontends)

@@ -78,7 +78,7 @@ def insert_markers(
 
 @cache
 def instrumented_reference() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
-    """Return all branches of the reference, and each function's code with coverage markers."""
+    """Return the branches and marked code of the reference's undecorated top-level functions."""
     branches: list[CoveragePoint] = []
     codes: dict[FunctionType, CodeType] = {}
     for chapter in CHAPTERS:
@@ -192,5 +192,5 @@ class ReferenceCoverage:
 
     @property
     def score(self) -> int:
-        """A score that grows with any new coverage; a new branch adds the most."""
+        """A score: 100 per branch, 10 per set of branches a call took, 1 per 10 clause pairs."""
         return 100 * len(self.reached) + 10 * len(self._paths) + self.pairs // 10

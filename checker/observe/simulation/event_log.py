@@ -174,7 +174,7 @@ def encode_effect(one: run_types.Exchanged) -> Line:
 
 
 def stamp_fields(step: CallRecord, event: Line) -> Line:
-    """Return a call's fields `before` and `after`, and add views to the effects in `event`.
+    """Return the fields `before` and, if changed, `after`; add views to the effects in `event`.
 
     They are given only if the implementation reports its state.
     """

@@ -146,7 +146,7 @@ class SimulatedFrontend:
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Callbacks, read: PlaneSnapshot | None
     ) -> Answered:
-        """Make and record a call that runs the reference's own code, and so needs no judging."""
+        """Make and record an unjudged call of the reference's own code; raise if it crashes."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = ClusterEffects(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
@@ -196,7 +196,7 @@ class SimulatedFrontend:
     def _frontend_after(
         self, host: Host, op: str, front: Frontend, args: Arguments, made: CallOutput
     ) -> Frontend:
-        """Build the `Frontend` value that the simulation uses for this frontend after a call.
+        """Build this frontend's `Frontend` value after a call; may call `metadata` for its view.
 
         It has the implementation's view and options.
         """
@@ -220,7 +220,7 @@ class SimulatedFrontend:
     def _judge(
         self, run: run_types.SeedRun, called: CallRecord, made: CallOutput, authorities: list[View]
     ) -> Mismatch | None:
-        """Return a call's mismatch or None, and update the states that the frontend may be in."""
+        """Return a call's mismatch, None if fine or unjudged; update the possible states."""
         op, comparison, mode = called.op, self.member.comparison, run.begun.mode
         fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
         if not fronts or run.departure:
@@ -268,7 +268,7 @@ class SimulatedFrontend:
 def args_and_view_log(
     args: Arguments, read: PlaneSnapshot | None, now: environment.Backend
 ) -> tuple[Arguments, LoggedView]:
-    """Return a call's arguments, and the list of commands that builds its view argument.
+    """Return a call's arguments and its view's log; without `read`, the view comes from `now`.
 
     This is for adapters that accept a view only as such a log of commands. No log builds a view
     that a caller has mixed from two reads (REP-2), so the current control plane replaces such a

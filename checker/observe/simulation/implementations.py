@@ -239,7 +239,7 @@ class AdapterMember:
         return POSITION.decode(self._ask_hashing("position", args), "position")
 
     def _ranking(self, segment_id: SegmentId) -> tuple[Broker, ...]:
-        """Ask the adapter for its order of the storage brokers for a segment."""
+        """Return the adapter's order of the brokers for a segment; raise if it lists others."""
         args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKER_LIST.encode(BROKERS)}
         ranking = BROKER_LIST.decode(self._ask_hashing("rank", args), "rank")
         if sorted(ranking) != sorted(BROKERS):

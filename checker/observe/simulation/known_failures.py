@@ -40,7 +40,7 @@ def known_failure_key(
 
 
 def known_mismatches(entries: Iterable[KnownFailure], today: date) -> frozenset[tuple[str, str]]:
-    """Return the call and the differing field of each known failure that has not expired."""
+    """Return the call and the differing field of each unexpired entry with a `fail/` outcome."""
     found = set()
     for each in entries:
         outcome, op, path, *_ = (*each.signature.split(), "", "")

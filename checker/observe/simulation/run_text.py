@@ -21,7 +21,7 @@ UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "v
 
 
 def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]:
-    """Yield the lines that describe a run; unless `is_whole`, stop at its mismatch.
+    """Describe a run (its audit only if harm was found); unless `is_whole`, end at its mismatch.
 
     After the faults end, only new segments, appends and each distinct read result are listed.
     """
@@ -75,7 +75,7 @@ def step_in_words(step: run_types.Step) -> str:
 
 
 def store_step_in_words(step: run_types.StoreStep) -> str:
-    """Describe a store's append, fence, drop or copy in one line."""
+    """Describe a store's append, fence, drop or copy in a line; empty for a copy with records."""
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
         if isinstance(step.reply, Refusal):

@@ -62,7 +62,7 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     )
 
     def fails(steps: tuple[AnyStep, ...]) -> bool:
-        """Return whether these steps still give a mismatch in the same call."""
+        """Return whether these steps still give a mismatch in a call of the same operation."""
         try:
             scenario = scenario_of_case("cluster", replace(case, steps=steps))
             scenario = replace(scenario, demanded=member.repairs.demanded)
@@ -76,7 +76,7 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
 
 
 def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
-    """Yield the events that replace `event` in a case whose only frontend is `node`.
+    """Yield the events that replace `event` if `node` is the only frontend; none for a query.
 
     Another frontend's call is reduced to its commands and appends.
     """
@@ -95,7 +95,7 @@ def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
 
 
 def case_of_hole(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | None]:
-    """Convert a run that harmed clients without a mismatch to a case file.
+    """Convert a run with harm but no mismatch to a case, which ends where an invariant breaks.
 
     Return the case, and the invariant that it breaks, if any. The case models each replica's copy
     separately.

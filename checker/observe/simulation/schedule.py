@@ -128,7 +128,7 @@ def draw_actions(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Act
 
 
 def _weighted_acts(kind: str, faults: set[str]) -> list[str]:
-    """Return the names of a kind's acts that need no other faults; the main ones three times."""
+    """List the names of a kind's acts that `faults` allows; searched acts appear three times."""
     return [
         name
         for name, act in sorted(ACTS.items())

@@ -44,7 +44,7 @@ def play(
 
 
 def _play_actions(cluster: Simulation, *, until_departure: bool) -> None:
-    """Set up the cluster, run the scheduled actions, and end with the audit."""
+    """Set up, run the actions, then audit; with `until_departure`, stop at the first mismatch."""
     run = cluster.run
     create_topics(cluster)
     open_frontends(cluster)
@@ -71,7 +71,7 @@ def create_topics(cluster: Simulation) -> None:
 
 
 def open_frontends(cluster: Simulation) -> None:
-    """Open each frontend on the current state of the control plane."""
+    """Open each frontend on the control plane's current state, then check the invariants."""
     cluster.facts.clear()
     for name in cluster.setup.frontends:
         cluster.switch_to(name)

@@ -192,13 +192,13 @@ class Simulation(Traced):
     # Acts
 
     def situation(self) -> Situation:
-        """Return the present state, for the acts to offer their lines in."""
+        """Return the present state as a `Situation`, which decides what acts are possible."""
         seen = self.control, self.disks, self.surroundings, self._used
         is_idle, wipes = not self._queue, self.callers.wipes
         return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
 
     def begin(self, action: Action) -> None:
-        """Begin one of the lines that an action's act offers now, if there is any."""
+        """Begin a random line of the action's act, if any; a defensive move may list no broker."""
         self._dice, now = Dice(action.seed), self.situation()
         offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
         is_defensive = action.name == "move_segment" and self.run.schedule.shape.is_defensive
@@ -211,7 +211,7 @@ class Simulation(Traced):
             self.step(task, action)
 
     def _show_no_replicas(self, frontend: int, now: Situation) -> None:
-        """Refresh a frontend while a segment has no replicas, and give the same replicas back.
+        """Pick a fully copied segment, if any; drop its replicas, refresh, and restore them.
 
         No real operator does that. The segment's copies are whole, so none is named too early.
         """
@@ -304,7 +304,7 @@ class Simulation(Traced):
             self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1))
 
     def _fire_timer(self, name: str, rung: int) -> None:
-        """Retry a frontend's held produces; set timers again if try `rung` is below `RINGS`."""
+        """Retry a frontend's held produces; reset the timers if fewer than `RINGS` tries ran."""
         self.step(Task(producing.release.__name__, name, ()))
         self._timers.remove(name)
         if rung < RINGS:
@@ -331,7 +331,7 @@ class Simulation(Traced):
             super().report_copy_counts()
 
     def report(self, fact: Fact) -> None:
-        """Pass a fact, such as an acknowledgement, to the checker of client guarantees.
+        """Queue a fact for the checker of client guarantees; drop a `Checked` that holds.
 
         Reads are judged only if their costly check is due.
         """
@@ -347,7 +347,7 @@ class Simulation(Traced):
     # Faults
 
     def _is_hit(self, fault: str, times: float) -> bool:
-        """Draw at `times` the fault rate; return True on a hit that the step's action allows."""
+        """Draw whether `fault` strikes, at `times` the usual rate; the action must allow it."""
         is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
         return is_hit and self._action is not None and fault in self._action.faults
 
@@ -390,7 +390,7 @@ class Simulation(Traced):
         """Do nothing; this hook is called after the tasks of each step."""
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
-        """Check a step's facts against client guarantees and repairs; `words` names the step."""
+        """Take the pending facts and record the guarantees and repairs that step `words` breaks."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return
@@ -410,7 +410,7 @@ class Simulation(Traced):
             self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
 
     def _add_repair_violation(self, name: str, text: str) -> None:
-        """Record the first violation of a repair's invariant, which no hole explains."""
+        """Record that an invariant of a repair broke, unless it already did in this run."""
         if all(each.invariant != name for each in self.run.harm):
             said = f"{text or 'a step'} breaks this: {in_words(name)}"
             self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))

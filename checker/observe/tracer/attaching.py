@@ -90,7 +90,7 @@ class Relay:
                 left = left[self._outgoing.write(left) :]
 
     def receive(self) -> tuple[str, bytes] | None:
-        """Return the type and payload of the next message, or None after `POLL_SECONDS`."""
+        """Return the next (type, payload); None after `POLL_SECONDS`; type `no_relay` at EOF."""
         if not select.select([self._incoming], [], [], POLL_SECONDS)[0]:
             return None
         try:

@@ -34,7 +34,7 @@ from malachi_model.spec.vocabulary import Broker, Offset, SegmentId
 
 
 def lemma_follows(scene: Scene) -> None:
-    """Prove that the invariant of a segment and its copies implies the lemma."""
+    """Prove from a segment's invariant that its copies keep the committed records."""
     it, end = scene.assume_valid(scene.segment_id("segment")), any_integer("end")
     facts = invariant.segment_facts(it, (*it.first_replicas, *it.replicas))
     scene.assumed += (formula for _, formula in facts)
@@ -131,7 +131,7 @@ def fence_arrives(scene: Scene) -> None:
 
 
 def tail_arrives(scene: Scene) -> None:
-    """Prove the step in which a broker adds what it lacks of any earlier copy of any broker."""
+    """Prove the step in which a broker takes its missing records from any broker's old copy."""
     it, broker, held = _any_copy(scene, segment_id := scene.segment_id("segment"))
     sent = scene.open_log("sent")
     scene.assume(invariant.a_sent_copy_was_written, segment_id, sent.start, end_of(sent))

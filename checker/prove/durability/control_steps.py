@@ -135,7 +135,7 @@ class RaftLog:
             scene.assume(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry_of(segment))
 
     def claim_after(self, after: View, *, has_expired: bool) -> Lifetime:
-        """Record the proof goals about the list after a command; return the target's `Lifetime`.
+        """Record proof goals on the segments after a command; return the target's `Lifetime`.
 
         Only the target may have changed, and by a step of the abstract log.
         """
@@ -165,7 +165,7 @@ class RaftLog:
         return new
 
     def _lifetime_after(self, segment: Segment | None) -> Lifetime:
-        """Return the target's new `Lifetime`; assume that a newly listed one was never opened."""
+        """Return the segment's new `Lifetime`; if newly listed, assume it was never opened."""
         if segment is None:
             return replace(self.old, is_listed=False)
         start, edge, replicas, moves, size, sealed_at = entry_of(segment)
@@ -181,7 +181,7 @@ class RaftLog:
 def apply_and_claim(
     scene: Scene, log: RaftLog, command: SegmentCommand
 ) -> tuple[Lifetime, CommandReply]:
-    """Apply a command at the symbolic control plane, and record the invariants to prove.
+    """Apply a command symbolically, assuming any precondition it needs; record what to prove.
 
     Return the new `Lifetime` of the segment that the command concerns, and the reply.
     """
@@ -293,7 +293,7 @@ def reshape_lands(scene: Scene, *, is_merge: bool) -> None:
 
 
 def log_is_read(scene: Scene) -> None:
-    """Prove the step in which a refresh or a reply takes the log's list of a range as a view."""
+    """Prove the step in which a frontend copies a range's segments from the log into its view."""
     listed = scene.entries("log")
     for segment_id, segment in listed:
         scene.assume(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry_of(segment))

@@ -92,7 +92,7 @@ def _any_heads(scene: Scene) -> tuple[Metadata, list[Listed]]:
 
 
 def _any_health_beliefs(scene: Scene, metadata: Metadata) -> tuple[Any, Any]:
-    """Return any brokers that are believed alive, and any failed copies of the head of `RANGE`."""
+    """Return an arbitrary set of live brokers, and one of failed copies of the head of `RANGE`."""
     brokers = tuple(each for it in metadata.segments.values() for each in it.replica_set)
 
     def failed() -> Iterator[tuple[SegmentId, Broker]]:
@@ -241,7 +241,7 @@ def retention_chooses(scene: Scene) -> None:
 
 
 def request_covers_a_segment(scene: Scene) -> None:
-    """Prove the step in which a sealed segment is over a limit, or an operator names it."""
+    """Prove the step in which a retention limit or an operator asks to remove a sealed segment."""
     it = scene.assume_valid(scene.segment_id("segment"))
     scene.assumed.append(it.is_sealed)
     scene.claim_change(it, replace(it, is_covered=True))

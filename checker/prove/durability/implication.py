@@ -50,7 +50,7 @@ class ClaimSolver:
         self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
 
     def counterexample(self, facts: dict[str, None], claims: Iterable[Formula]) -> Valuation | None:
-        """Return values that satisfy all `facts` (an ordered set) but break a claim, or None."""
+        """Return values that meet all `facts` but break a claim, or None. Raises UndecidedError."""
         left = [
             claim
             for claim in dict.fromkeys(claims)
@@ -60,11 +60,11 @@ class ClaimSolver:
         if not left:
             return None
         doubt = smtlib(negation(all_of(*left)))
-        given = {self._parse(each).get_id(): each for each in facts}
+        given = {self._parsed_term(each).get_id(): each for each in facts}
         self._solver.push()
         try:
-            self._solver.add(self._parse(doubt))
-            answer = self._solver.check(*map(self._parse, facts))
+            self._solver.add(self._parsed_term(doubt))
+            answer = self._solver.check(*map(self._parsed_term, facts))
             if self._hear is not None:
                 self._hear(_smt_script((*facts, doubt)) + "\n(check-sat)", str(answer))
             if answer == z3.unknown:
@@ -78,7 +78,7 @@ class ClaimSolver:
             self._cores[claim].append(core)
         return None
 
-    def _parse(self, text: str) -> z3.BoolRef:
+    def _parsed_term(self, text: str) -> z3.BoolRef:
         if text not in self._parsed:
             self._parsed[text] = z3.parse_smt2_string(_smt_script((text,)), ctx=self._context)[0]
         return self._parsed[text]
@@ -87,7 +87,9 @@ class ClaimSolver:
         """Return a function that evaluates an SMT-LIB term in `model`; a formula gives 0 or 1."""
 
         def value_of(text: str) -> int:
-            value = model.eval(self._parse(f"(= {text} {text})").arg(0), model_completion=True)
+            value = model.eval(
+                self._parsed_term(f"(= {text} {text})").arg(0), model_completion=True
+            )
             return int(z3.is_true(value)) if z3.is_bool(value) else int(value.as_long())
 
         return value_of

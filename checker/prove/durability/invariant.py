@@ -99,7 +99,7 @@ Claim = tuple[Part, Formula]
 
 
 def committed_records_stay_on_a_majority(it: Lifetime, end: int) -> Formula:
-    """[ROL-32] Until a request covers it, a majority of the listed replicas holds such a record."""
+    """[ROL-32] Committed records stay on a majority of listed replicas until removal is allowed."""
     holders = _is_majority([_holds(it, each, end) for each in it.replicas])
     is_due = all_of(is_committed(it, end), negation(it.is_covered))
     return implies(is_due, it.is_listed, holders)
@@ -111,7 +111,7 @@ def committed_records_lie_below_the_edge(it: Lifetime, end: int) -> Formula:
 
 
 def a_sealed_segment_has_a_whole_copy(it: Lifetime) -> Formula:
-    """[HEA-30] Until a request covers it, some listed replica holds it up to its edge."""
+    """[HEA-30] Unless it may be deleted, a sealed segment is whole on some listed replica."""
     is_held = any_of(*(_holds(it, each, it.edge) for each in it.replicas))
     return implies(all_of(it.is_sealed, negation(it.is_covered)), is_held)
 
@@ -138,7 +138,7 @@ def a_segment_keeps_its_replicas_until_it_is_sealed(it: Lifetime) -> Formula:
 
 
 def a_history_is_in_order(it: Lifetime) -> Formula:
-    """[RNG-19] A segment is opened, sealed, covered and expired in that order.
+    """[RNG-19] A segment is opened, sealed, requested for removal and expired in that order.
 
     It is listed until it expires, and its sealed end lies within what its primary has written.
     """
@@ -158,7 +158,7 @@ def a_history_is_in_order(it: Lifetime) -> Formula:
 
 
 def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
-    """[ROL-34] A broker's copy is part of what the primary wrote. An open one is all that it took.
+    """[ROL-34] A broker stores only what the primary wrote and, until fenced, all that it took.
 
     A latch is where the broker stopped taking records, or within the sealed segment.
     """
@@ -176,7 +176,7 @@ def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
 
 
 def a_listed_replica_holds_its_share(it: Lifetime, broker: int) -> Formula:
-    """[HEA-17] A replica has the whole sealed segment, or is a first replica with all it took."""
+    """[HEA-17] Until expiry, a replica has all sealed data, or is a first one with all it took."""
     is_whole = all_of(it.is_sealed, _holds(it, broker, it.edge))
     is_intact = all_of(
         _is_among(broker, it.first_replicas), _holds(it, broker, it.taken_by(broker))
@@ -257,7 +257,7 @@ def a_replica_confirms_only_what_it_took(it: Lifetime, broker: int, end: int) ->
 
 
 def a_recovery_hears_only_what_was_taken(it: Lifetime, broker: int, end: int) -> Formula:
-    """[REP-20] A replica answers with no more than it took before its fence, or than is sealed."""
+    """[REP-20] A replica reports no more than it stored before its fence, or than a seal covers."""
     is_sealed_in = all_of(it.is_sealed, ascending(end, it.edge))
     return any_of(a_replica_confirms_only_what_it_took(it, broker, end), is_sealed_in)
 
@@ -282,7 +282,7 @@ def a_fence_answers_the_end_of_a_closed_copy(it: Lifetime, broker: int, end: int
 
 
 def a_seal_covers_all_that_can_be_committed(it: Lifetime, length: int) -> Formula:
-    """[HEA-10] A seal is sent only once no record above its edge can reach a majority."""
+    """[HEA-10] A seal finds its segment sealed, or no record above its edge can gain a majority."""
     edge = it.start + length
     is_right = all_of(_is_closed_at(it, edge), ascending(it.start, edge, it.written))
     return all_of(it.is_opened, any_of(it.is_sealed, is_right))
@@ -319,7 +319,7 @@ def a_move_lists_only_replicas_and_spares(
 
 
 def an_order_to_clear_spares_listed_copies(it: Lifetime, broker: int, move: int) -> Formula:
-    """[REP-23] The order's move has happened. A broker that is listed again has a newer copy."""
+    """[REP-23] An order to clear a copy names a past move; a listed broker's copy is newer."""
     is_listed = all_of(_is_kept(it), _is_among(broker, it.replicas))
     is_newer = ascending(move + 1, it.copy_at(broker).move)
     return all_of(it.is_sealed, ascending(0, move, it.moves), implies(is_listed, is_newer))
@@ -349,7 +349,7 @@ def each_step_is_one_of_the_abstract_log(is_so: Formula) -> Formula:
 
 
 def a_segment_is_opened_once(was_opened: Formula) -> Formula:
-    """[REP-10] A new segment was never opened before: the upper layer proves it for the lower."""
+    """[REP-10] A newly listed segment was never opened before."""
     return negation(was_opened)
 
 
@@ -359,7 +359,7 @@ def a_batch_is_acknowledged_where_it_was_written(written: int, count: int, last:
 
 
 def retention_chooses_only_what_is_over_a_limit(is_old: Formula, is_too_much: Formula) -> Formula:
-    """[HEA-19] The seal is too old, or the segment is too large with the later sealed ones."""
+    """[HEA-19] Retention picks a segment only if too old, or too large with later sealed ones."""
     return any_of(is_old, is_too_much)
 
 
@@ -369,7 +369,7 @@ def a_seal_has_the_true_size_and_time(found: tuple[int, ...], expected: tuple[in
 
 
 def a_view_never_goes_back(older: int, newer: int) -> Formula:
-    """[REP-2] Its newest segment is no older than it was, or than that of a head or a batch."""
+    """[REP-2] A view's newest segment never goes back, and no head or batch is ahead of it."""
     return ascending(older, newer)
 
 

@@ -121,7 +121,7 @@ def _reference_function(name: str) -> Callable[..., Frontend]:
 
 
 def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Claim that each of `HELPERS` changes only its listed fields. `head` makes a symbolic head."""
+    """Claim that each of `HELPERS` changes only its listed fields; then clear all assumptions."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", "durable", *(() if helper.reads_view else ("view",)))
@@ -165,12 +165,12 @@ def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend: 
 
 
 def helper_stubs() -> dict[str, object]:
-    """Return a stub for each of `HELPERS`. It makes any change that the helper may make."""
+    """Return a stub for each of `HELPERS`; a stub makes any change that its helper may make."""
     return {name: partial(_helper_stub, helper) for name, helper in HELPERS.items()}
 
 
 def candidate_stubs() -> dict[str, object]:
-    """Return stubs that let a failover ask any subset of the replicas of any head.
+    """Return stubs for the failover functions, which may ask any replicas of any head.
 
     The step `a failover begins` proves that this includes what the functions return.
     """

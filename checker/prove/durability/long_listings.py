@@ -31,7 +31,7 @@ def _segment_id(range_seq: Any, seq: Any = 0) -> SegmentId:  # noqa: ANN401 - se
 
 
 def _long_log() -> tuple[View, list[SegmentId]]:
-    """Return a log of two buddies and their many ancestors, and the first buddy's many segments.
+    """Return a view of two buddy ranges with many ancestors, and the first one's segment ids.
 
     Each ancestor has one segment. Each segment is sealed, with one record of one byte.
     """
@@ -87,11 +87,11 @@ def ranges_are_kept_apart(scene: Scene) -> None:
     )
     front = Frontend(Options(BROKERS), view, heads=heads)
 
-    def tell(held: View, command: commands.Command) -> Any:  # noqa: ANN401 - a view and a reply
+    def apply_command(held: View, command: commands.Command) -> Any:  # noqa: ANN401 - a view and a reply
         return rules.command(held, command)
 
     moves = [commands.SetSegmentReplicas(each, BROKERS[::-1]) for each in (ids[0], ids[-1])]
-    after = rules.apply_heal_reply(front, moves, tell)[0]
+    after = rules.apply_heal_reply(front, moves, apply_command)[0]
     scene.require(all(heads[each] == head for each, head in after.heads.items()))
     for sign in (1, -1):
         ends = {each.range_id: RANGES + sign * each.range_id.seq for each in ids}

@@ -116,7 +116,7 @@ class _StepResults:
     """Whether the step is enabled in some state that satisfies the invariant."""
 
     def check_path(self, name: str, path: CodePath[tuple[Scene, Exception | None]]) -> None:
-        """Check the invariant on one execution path with the solver; record any counterexample."""
+        """Check the invariant on one execution path; record a counterexample, or why undecided."""
         scene, error = path.outcome
         facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
@@ -143,7 +143,7 @@ class _StepResults:
     def _record_counterexamples(
         self, label: str, path: CodePath[Any], facts: dict[str, None]
     ) -> None:
-        """Store in `refuted` a counterexample for each further condition that a path breaks."""
+        """Record a counterexample for each condition that a path newly breaks; extend `facts`."""
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
         for it in (lifetime_of(each, scene.replicas) for each in scene.named.values()):
@@ -157,7 +157,7 @@ class _StepResults:
 
 
 def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
-    """Run a proof step; return its assumptions and goals (`scene`), and any exception raised.
+    """Run a proof step; return `scene` and its exception, if any. Unexpected types propagate.
 
     An exception fails the proof only if some valid state takes the path that raises it.
     """
@@ -296,15 +296,15 @@ def _counterexample_json(
 
 
 def _describe_segment(it: invariant.Lifetime, value_of: Valuation) -> str:
-    def number(value: int) -> str:
+    def shown(value: int) -> str:
         return f"{value_of(smt_term(value)):,}"
 
     if not value_of(smtlib(it.is_opened)):
         return "never opened"
     said = [
-        f"opened at {number(it.start)} on brokers {' '.join(map(number, it.first_replicas))}",
-        f"which took records up to {' '.join(number(it.taken_by(b)) for b in it.first_replicas)}",
-        *([f"sealed at {number(it.edge)}"] if value_of(smtlib(it.is_sealed)) else []),
+        f"opened at {shown(it.start)} on brokers {' '.join(map(shown, it.first_replicas))}",
+        f"which took records up to {' '.join(shown(it.taken_by(b)) for b in it.first_replicas)}",
+        *([f"sealed at {shown(it.edge)}"] if value_of(smtlib(it.is_sealed)) else []),
         *(["expired"] if value_of(smtlib(it.is_expired)) else []),
     ]
     return ", ".join(said)

@@ -78,7 +78,7 @@ def broker_serves(scene: Scene) -> None:
 def _any_reader(
     ranges: Mapping[RangeId, Range], listed: list[Listed], fields: Iterable[str]
 ) -> Frontend:
-    """Return a frontend with this view, and any integer for each range in the named fields."""
+    """Return a frontend that lists these ranges and segments; `fields` hold arbitrary integers."""
     known: Any = {
         name: Map({each: any_integer(f"{name} of {each.seq}") for each in ranges})
         for name in fields
@@ -95,7 +95,7 @@ def _claim_read(scene: Scene, front: Frontend, call: str, *asked: object, has_re
     metadata, given = metadata_of(front.view, TOPIC), list[Record]()
 
     def serve(_broker: Broker, segment_id: SegmentId, at: Offset, most: Count) -> ReadReply:
-        """Claim that the abstract log allows this read; answer with at most one record in all."""
+        """Claim that the abstract log allows this read; only the first may get a record."""
         own = [each.seq for each in metadata.segments if each.range_id == segment_id.range_id]
         horizon = Horizon(max(own), front.durable.get(segment_id.range_id, 0))
         it = abstract_log.entry_in(metadata, segment_id)

@@ -120,7 +120,7 @@ def view_with(segments: Iterable[Listed], ranges: Mapping[RangeId, Range] | None
 
 
 def newest_in(view: View) -> int:
-    """Return the highest segment id in a view of one range, without drawing a lazy view."""
+    """Return the highest segment id in a view of one range; for a lazy view, a symbolic one."""
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return unknown(f"{held.name}.newest")
@@ -227,7 +227,7 @@ class Scene:
         return self.named[name]
 
     def brokers(self, name: str, count: int | None = None) -> tuple[Broker, ...]:
-        """Return `count` symbolic brokers, or a replica set, and assume that they all differ."""
+        """Return `count` symbolic brokers (by default a full replica set), assumed to differ."""
         brokers, are_different = _distinct_brokers(name, count or self.replicas)
         self.assumed.append(are_different)
         return brokers
@@ -260,7 +260,7 @@ class Scene:
         return self.brokers(name, self.replicas + 2)
 
     def entries(self, name: str, on: str = "") -> list[Listed]:
-        """Return any list of segments of `RANGE`, by ascending id; only the last may be active."""
+        """Return a symbolic list of segments of `RANGE`, by id; only the last may be active."""
         count = self.pick(f"{name} lists", *range(self.segments + 1))
         has_head = count > 0 and self.may(f"{name} has an active segment")
         found = self.listing(name, RANGE, count - has_head, on, has_head=has_head)
@@ -284,12 +284,12 @@ class Scene:
         return found
 
     def neighbours(self, sealed: int, *, has_head: bool) -> list[Listed]:
-        """Return no segments of `OTHER`, or `sealed` sealed ones and, if `has_head`, a head."""
+        """Choose freely: `OTHER` lists nothing, or `sealed` segments plus a head if `has_head`."""
         has_any = self.may("another range lists segments")
         return self.listing("other", OTHER, sealed * has_any, has_head=has_head and has_any)
 
     def metadata_with(self, listed: Iterable[Listed]) -> Metadata:
-        """Return metadata of two active ranges with the `listed` segments, assumed to be valid."""
+        """Assume the `listed` segments valid; return metadata with them and two active ranges."""
         valid = [self.assume_listed(*each) for each in listed]
         return metadata_of(view_with(valid, {RANGE: WHOLE, OTHER: WHOLE}), TOPIC)
 
@@ -505,7 +505,7 @@ class Scene:
     # Changes
 
     def claim_change(self, old: Lifetime, new: Lifetime) -> None:
-        """Record the proof goal that the invariant survives a segment's change to `new`.
+        """Assume the invariant of a segment as `old`; add the goal that it holds as `new`.
 
         That covers the segment itself, and every frontend and message that refers to it. There may
         be any number of those, so one of each kind with arbitrary values represents them all.
@@ -519,7 +519,7 @@ class Scene:
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
     def _referrer_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
-        """Yield each invariant about a frontend or a message, followed by unknown arguments."""
+        """Yield each invariant about a frontend or message in a tuple with symbolic arguments."""
         names = "start", "end", "moves", "size", "sealed_at"
         start, end, moves, *seal = (unknown(f"other.{each}") for each in names)
         for edge in (None, end):

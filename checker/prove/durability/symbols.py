@@ -58,7 +58,7 @@ def broker_number(broker: object) -> int:
 
 
 def broker_numbers(brokers: Iterable[Broker]) -> tuple[int, ...]:
-    """Return the numbers of some brokers."""
+    """Return each broker's number, such as 2 for `b2`."""
     return tuple(map(broker_number, brokers))
 
 
@@ -80,7 +80,7 @@ NO_SEGMENT = unknown("no segment.seq")
 
 
 def newest_segment(metadata: Metadata) -> int:
-    """Return the highest segment id in the metadata of one range."""
+    """Return the highest segment number in one range's metadata, or `NO_SEGMENT` if it has none."""
     found = NO_SEGMENT
     for each in metadata.segments:
         found = integer_if(ascending(found, each.seq), each.seq, found)

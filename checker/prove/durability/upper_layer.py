@@ -71,7 +71,7 @@ TARGET = unknown("target.range"), unknown("target.seq")
 
 
 def records_stay_in_the_log_until_a_request_covers_them(_: World, it: Past) -> Formula:
-    """[HEA-23] Until a request covers it, a segment is listed whole, and no record is discarded."""
+    """[HEA-23] Until its removal is requested, a segment is listed whole and keeps its records."""
     is_whole = all_of(it.entry.is_listed, equal(it.entry.start, it.first))
     is_stored = implies(it.is_discarded, it.entry.is_sealed, equal(it.first, it.entry.end))
     return implies(all_of(it.is_opened, negation(it.is_covered)), is_whole, is_stored)
@@ -94,7 +94,7 @@ def what_a_consumer_was_given_stays_in_the_log(_: World, it: Past) -> Formula:
 def an_active_range_descends_from_all_that_had_its_keys(
     _: World, one: Block, two: Block
 ) -> Formula:
-    """[RNG-12] So its history has all records of its keys. Ancestors are retired."""
+    """[RNG-12] An active range descends from all others that overlap it; ancestors are retired."""
     overlaps = all_of(ascending(one.low + 1, two.high), ascending(two.low + 1, one.high))
     are_two = all_of(one.is_made, two.is_made, negation(equal(one.seq, two.seq)))
     is_ancestor = all_of(one.is_made, one.has_ancestor(two.seq))
@@ -105,7 +105,7 @@ def an_active_range_descends_from_all_that_had_its_keys(
 
 
 def only_a_listed_segment_of_an_active_range_is_active(world: World, it: Past) -> Formula:
-    """[ROL-41] And a segment is listed only between its opening and its expiry."""
+    """[ROL-41] Only opened segments are listed. Until sealed, each is listed in an active range."""
     entry, block = it.entry, world.block(it.entry.range_seq)
     return all_of(
         implies(any_of(entry.is_listed, it.is_discarded), it.is_opened),
@@ -118,7 +118,7 @@ def only_a_listed_segment_of_an_active_range_is_active(world: World, it: Past) -
 
 
 def the_newest_segment_stays_listed(world: World, it: Past) -> Formula:
-    """[REP-10] So the control plane knows a range's highest segment id and its highest edge."""
+    """[REP-10] A range's newest segment stays listed, so its highest id and edge are known."""
     newest = world.segment(it.entry.range_seq, world.newest(it.entry.range_seq)).entry
     return implies(it.is_opened, ascending(it.entry.seq, newest.seq), newest.is_listed)
 
@@ -131,7 +131,7 @@ def a_range_has_keys_and_a_used_id(world: World, it: Block) -> Formula:
 
 
 def a_mark_lies_within_a_segment_that_the_view_has_reached(world: World) -> Formula:
-    """[REP-6] So it is at most the end of the view's newest segment."""
+    """[REP-6] A durable mark above 0 is at most the end of a segment that the view has reached."""
     (newest, mark), it = world.horizon, world.segment(READ, world.source)
     is_within = all_of(it.is_opened, ascending(world.source, newest), ascending(mark, it.entry.end))
     return any_of(ascending(mark, 0), is_within)
@@ -159,10 +159,10 @@ def _segment_opens(world: World, old: Past, new: Entry) -> Taken:
     """Return the condition under which the segment `new` may open, and the world after that."""
     opened = old._replace(entry=new, is_opened=True, first=new.start, given=new.start)
 
-    def newest(range_seq: int) -> int:
+    def newest_seq(range_seq: int) -> int:
         return integer_if(equal(range_seq, new.range_seq), new.seq, world.newest(range_seq))
 
-    after = _with_segment(world, opened)._replace(newest=newest)
+    after = _with_segment(world, opened)._replace(newest=newest_seq)
     return abstract_log.opens(_listing(world), old.entry, new), after
 
 
@@ -217,13 +217,13 @@ def _ranges_are_reshaped(parents: int, world: World, *_: object) -> Taken:
         *(it._replace(is_made=True) for it in new),
     ]
 
-    def block(seq: int) -> Block:
+    def new_block(seq: int) -> Block:
         found = world.block(seq)
         for each in changed:
             found = either(equal(seq, each.seq), each, found)
         return found
 
-    after = world._replace(block=block, next_range=unknown("new.next_range"))
+    after = world._replace(block=new_block, next_range=unknown("new.next_range"))
     return abstract_log.reshapes(_listing(world), old, new, after.next_range), after
 
 
@@ -240,14 +240,14 @@ def _topic_is_created(world: World, *_: object) -> Taken:
         dict.fromkeys(("is_opened", "is_discarded"), False),
     )
 
-    def segment(range_seq: int, seq: int) -> Past:
+    def unopened_segment(range_seq: int, seq: int) -> Past:
         it: Any = world.segment(range_seq, seq)
         return it._replace(entry=it.entry._replace(is_listed=False), **never)  # type: ignore[no-any-return]
 
-    def block(seq: int) -> Block:
+    def new_block(seq: int) -> Block:
         return Block(seq, equal(seq, root.seq), False, root.low, root.high, lambda _: False)
 
-    after = World(segment, block, world.newest, root.seq + 1, Horizon(0, 0), 0)
+    after = World(unopened_segment, new_block, world.newest, root.seq + 1, Horizon(0, 0), 0)
     return ascending(root.low + 1, root.high), after
 
 
@@ -278,7 +278,7 @@ def _take_step(step: AbstractStep, world: World) -> tuple[list[Formula], World]:
 
 
 def _with_one_segment(world: World) -> World:
-    """Return any state with the ranges 0 and 1 at most, and no segment but `TARGET`."""
+    """Return `world` limited to the ranges 0 and 1, with no segment other than `TARGET`."""
     it, blocks = world.segment(*TARGET), (world.block(0), world.block(1))
 
     def segment(*names: int) -> Past:
@@ -296,7 +296,7 @@ def _with_one_segment(world: World) -> World:
 
 
 def _quantified_types(part: Part) -> list[type]:
-    """Return what a condition is quantified over: the types of its parameters."""
+    """Return what a condition is quantified over: each `Past` or `Block` among its type hints."""
     return [each for each in get_type_hints(part).values() if each in {Past, Block}]
 
 
@@ -311,7 +311,7 @@ def _variables(world: World, kinds: list[type], name: str) -> tuple[list[int], l
 
 
 def _for_all(world: World, kinds: list[type], holds: Callable[..., Formula]) -> Formula:
-    """Return the quantified formula that `holds` is true of all segments or ranges, by `kinds`."""
+    """Return the formula that `holds` is true for all values of `kinds` (segments or ranges)."""
     numbers, found = _variables(world, kinds, "each")
     bound = " ".join(f"({smt_term(each)} Int)" for each in numbers)
     return f"(forall ({bound}) {smtlib(holds(*found))})" if kinds else holds()

@@ -98,7 +98,7 @@ def _cluster_options(run: HarmfulRun) -> Iterator[str]:
 
 
 def _step_lines(run: HarmfulRun, at: int) -> Iterator[str]:
-    """Yield the Elixir lines for the step of a run with the index `at`.
+    """Yield the Elixir lines for a run's step `at`; raise NoHelperError if it cannot be written.
 
     A control plane command that is late or unanswered is written as a timeout.
     """
@@ -161,7 +161,7 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
 
 
 def _operator_lines(task: Task) -> Iterator[str]:
-    """Yield the Elixir lines for an operator's action, or for an event such as a stopped store."""
+    """Yield the Elixir lines for an operator's action or a store event, or raise NoHelperError."""
     own = node_atom(task.front)
     match task.name, *task.given:
         case "create", "t", bits:
@@ -195,7 +195,7 @@ def _is_answered_next(task: Task, later: Sequence[Task]) -> bool:
 
 
 def _roll_lines(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[str]:
-    """Yield the Elixir lines for a roll of a segment.
+    """Yield the Elixir lines for a segment's roll. Raises NoHelperError if no helper fits.
 
     It is one call of `roll`, unless the fence's answer arrives after other steps, or twice; then
     the line only starts the roll.
@@ -226,7 +226,7 @@ def _reaches_option(run: HarmfulRun, task: Task) -> str:
 
 
 def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the Elixir assertion that fails at a run's last step, whose own code is `lines`."""
+    """Yield the Elixir assertion that fails at the last step, `lines`, or raise NoHelperError."""
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")

@@ -163,7 +163,7 @@ class FunctionTranslator:
             case ast.While(test, body, []):
                 head = self._begin_block(self._fresh_name())
                 self._exits.append(self._emit_branch(self._emit_is_nonzero(test)))
-                self._emit_loop_body(head, body)
+                self._emit_body_and_close_loop(head, body)
             case ast.For(target, ast.Call(ast.Name("range"), [_] | [_, _] as bounds), body, []):
                 first, last = ["0", *map(self._emit_expr, bounds)][-2:]
                 counter, head = self._emit_temporary(first), self._begin_block(self._fresh_name())
@@ -171,11 +171,11 @@ class FunctionTranslator:
                 self._exits.append(self._emit_branch(self._emit(f"icmp slt i64 {now}, {last}")))
                 self.lines.append(f"store i64 {self._emit(f'add i64 {now}, 1')}, ptr {counter}")
                 self._emit_store(target, now)
-                self._emit_loop_body(head, body)
+                self._emit_body_and_close_loop(head, body)
             case _:
                 raise _unsupported_error(node)
 
-    def _emit_loop_body(self, head: str, body: Sequence[ast.stmt]) -> None:
+    def _emit_body_and_close_loop(self, head: str, body: Sequence[ast.stmt]) -> None:
         self._emit_block(body)
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 

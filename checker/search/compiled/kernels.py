@@ -687,7 +687,7 @@ def rehash_cache(context: int) -> int:
 
 
 def find_matches(context: int) -> int:
-    """List the states from index FIRST to LAST whose masked bits equal a given pattern.
+    """Add to HITS each index in range(FIRST, LAST) whose state's masked bits equal a pattern.
 
     The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
     """

@@ -293,7 +293,7 @@ class ResultCache:
             self.grow(context)
 
     def evaluate_keys(self, count: int) -> None:
-        """Compute and store the outcomes for the `count` new keys that compiled code listed."""
+        """Store the outcomes of `count` new keys; raise LayoutFullError if an id is too wide."""
         words, stride = self.layout.words, self.layout.words + 2
         flat, answer = self._keys.view[: count * stride].tolist(), self.answers.evaluate
         made, entries, start, most = list[int](), [], self._outcome_count, self.most
@@ -383,7 +383,7 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
     sample = [sum(each << width * at for at, each in enumerate(row)) for row in rows[-SAMPLE:]]
     counts: dict[frozenset[int], int] = {}
 
-    def keys(parts: frozenset[int]) -> int:
+    def key_count(parts: frozenset[int]) -> int:
         """Return how many distinct cache keys the variables `parts` have in the sampled states."""
         if parts not in counts:
             mask = sum(((1 << width) - 1) << width * part for part in parts)
@@ -394,7 +394,7 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
     if len(sample) < SAMPLE:
         return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
     costs = {
-        (left, right): keys(left[0] | right[0]) - keys(left[0]) - keys(right[0])
+        (left, right): key_count(left[0] | right[0]) - key_count(left[0]) - key_count(right[0])
         for index, left in enumerate(groups)
         for right in groups[:index]
         if left[0] & right[0]
@@ -403,13 +403,15 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
         pair = min(costs, key=lambda pair: (costs[pair], pair[0][1], pair[1][1]))
         del costs[pair]
         parts = pair[0][0] | pair[1][0]
-        if keys(parts) > MOST_SAMPLED_KEYS:
+        if key_count(parts) > MOST_SAMPLED_KEYS:
             continue
         merged = parts, tuple(sorted(pair[0][1] + pair[1][1]))
         groups = [group for group in groups if group not in pair]
         costs = {other: cost for other, cost in costs.items() if not set(other) & set(pair)}
         for group in (each for each in groups if each[0] & parts):
-            costs[merged, group] = keys(parts | group[0]) - keys(parts) - keys(group[0])
+            costs[merged, group] = (
+                key_count(parts | group[0]) - key_count(parts) - key_count(group[0])
+            )
         groups.append(merged)
     return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
 

@@ -72,7 +72,7 @@ def lowest_bit(bits: int) -> int:
 
 
 def product(left: int, right: int) -> int:
-    """Return the low 64 bits of a product."""
+    """Return the low 64 bits of a product, as a signed integer."""
     return ctypes.c_int64(left * right).value
 
 

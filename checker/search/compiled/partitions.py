@@ -190,7 +190,7 @@ class Partition:
                 self._grow(machine)
 
     def limit_pass_size(self, size: int) -> None:
-        """Split later insertions into passes over about `size` bytes of the hash index, or less."""
+        """Aim at `size` bytes of the hash index per insertion pass, with at most 1,024 passes."""
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.index_bytes // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
@@ -209,7 +209,7 @@ class Partition:
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
     def _grow(self, machine: Kernels) -> None:
-        """Double the size of the hash index, and rebuild it from the stored states."""
+        """Double the hash index and rebuild it; raise MemoryError if it is at its largest size."""
         if self._bits == MOST_BITS:
             raise MemoryError(f"a search can store only about {PARTITIONS * self.count:,} states")
         view = self._context.view
@@ -428,7 +428,7 @@ def memory_allowed(root: Path = Path("/")) -> int:
 
 
 def spill_folder(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
-    """Return the folder for states that do not fit into memory, preferring one on a real disk."""
+    """Return the spill folder: `asked`, else preferably one on disk. Warn if it is in memory."""
     if asked is not None:
         folder = asked
     else:

@@ -210,7 +210,7 @@ class Compiled:
             self._say(disk_full_text(self._budget.folder, error))
 
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
-        """Check the states from `firsts` to `ends`, and return whether any breaks an invariant."""
+        """Check states `firsts` to `ends`, record goals and violations; True if any violation."""
         self.judges.stop_costly_counts()
         laws = len(self.asked.laws)
         while firsts != ends:
@@ -381,7 +381,7 @@ class Compiled:
         return fits
 
     def _make_room(self) -> None:
-        """Enlarge the arrays of visited states before successors are added to them.
+        """Enlarge the arrays of visited states now, and not while successors are being added.
 
         They must not move meanwhile, because the states of cache misses are read from them.
         """
@@ -409,7 +409,7 @@ class Compiled:
             self._on_both_halves(self._store_new, size)
 
     def _store_new(self, number: int) -> None:
-        """Add the buffered successors that are new to half `number` of the visited set."""
+        """Add to half `number` of the visited set the buffered successors that it lacks."""
         for each in self.buffers:
             self.partitions[number].add_states(self.machine, each.successors_for(number))
 
@@ -593,10 +593,10 @@ def _states_with(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read
     both.put(0, search.layout.mask(reads))
     both.put(words, search.layout.pack_ids(reads, read_ids))
 
-    def prepare(_number: int, view: memoryview) -> None:
+    def set_masks(_number: int, view: memoryview) -> None:
         view[k.MASKS], view[k.KEY] = both.address, both.address + words * 8
 
-    return _matching_states(search, search.steps, search.machine.find_matches, layer, prepare)
+    return _matching_states(search, search.steps, search.machine.find_matches, layer, set_masks)
 
 
 def _no_arguments(_number: int, _view: memoryview) -> None:
@@ -626,7 +626,7 @@ def _merge_hits(left: Hits, right: Hits) -> Hits:
 
 
 def _unpack_hits(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[Row]:
-    """Return the visited states at the indices `hits` (a list per half), as tuples of value ids."""
+    """Return the visited states at `hits` (indices for each partition), as tuples of value ids."""
     parts = range(len(search.tables.names))
     return frozenset(
         search.layout.unpack_ids(parts, partition.state_at(place))

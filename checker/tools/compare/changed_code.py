@@ -68,7 +68,7 @@ def source_of(path: Path, package: str = PACKAGE) -> str:
 
 
 def files_of(root: Path) -> dict[str, bytes]:
-    """Return the content of each file of a version, by relative path."""
+    """Return the content of each file in a version's `FOLDERS`, by relative path."""
     paths = (path for folder in FOLDERS for path in (root / folder).rglob("*"))
     files = (path for path in paths if path.is_file() and "__pycache__" not in path.parts)
     return {path.relative_to(root).as_posix(): path.read_bytes() for path in files}
@@ -228,7 +228,7 @@ class Sources:
     def _changed_definitions(
         self, path: str
     ) -> Iterator[tuple[str, Definition | None, Definition | None]]:
-        """Yield the name, the old and the new form of each definition that differs."""
+        """Yield each changed definition's name, old and new form; skip added or removed imports."""
         before, after = self._definitions(0, path), self._definitions(1, path)
         for name, either in (before | after).items():
             old, new = before.get(name), after.get(name)

@@ -105,9 +105,9 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
 
 
 def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
-    """Yield a "not compared" note for each way in which two versions define a finding differently.
+    """Yield a "not compared" note for each difference in how two versions define a finding.
 
-    A changed remedy counts too, because the conformance suite accepts brokers that have a remedy.
+    A changed remedy counts too, because the conformance suite accepts frontends that have a remedy.
     """
     for key in ("law", "scope", "mode"):
         before, after = (getattr(each, key, None) for each in (old, new))

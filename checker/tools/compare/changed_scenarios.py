@@ -1,7 +1,7 @@
-"""Runs the conformance suite of each version against the reference brokers of both.
+"""Runs the conformance suite of each version against the reference frontends of both.
 
-Each suite first runs a scenario against its own broker. If both runs have the same messages, each
-broker passes the other suite too. Otherwise each suite runs the scenario against both brokers.
+Each suite first runs a scenario against its own frontend. If both runs have the same messages, each
+frontend passes the other suite too. Otherwise each suite runs the scenario against both frontends.
 """
 
 from base64 import b64decode
@@ -35,9 +35,9 @@ Message = dict[str, Any]
 
 
 def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
-    """Return a factory for the adapter that represents a version in conformance tests.
+    """Return a factory for the frontend adapter that stands for a version in conformance tests.
 
-    Returns None if the version's defect or remedy cannot be put into a broker.
+    Returns None if the version's defect or remedy cannot be put into a frontend.
     """
     reference: Callable[..., Any] = version["reference_adapter"]
     if version.defect is not None:
@@ -53,7 +53,7 @@ def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
 
 
 class Suite:
-    """The conformance scenarios of one version, with that version's test runner and broker."""
+    """The conformance scenarios of one version, with that version's test runner and frontend."""
 
     def __init__(
         self, version: SpecVersion, broker: Callable[[], Any], only: Sequence[str]
@@ -86,7 +86,7 @@ class Suite:
 
 @dataclass(frozen=True, slots=True)
 class Conversation:
-    """The messages exchanged with a broker in a scenario, and the mismatch found, if any."""
+    """The messages exchanged with a frontend in a scenario, and the mismatch found, if any."""
 
     finding: Any
     steps: Steps
@@ -109,7 +109,7 @@ def first_divergence(old: Conversation, new: Conversation) -> tuple[int, Message
 
 
 class WatchedBroker:
-    """Wraps a broker, and records the function calls that it makes for each message."""
+    """Wraps a frontend, and records the function calls that it makes for each message."""
 
     def __init__(self, suite: Suite) -> None:
         self._version, self._broker = suite.version, suite.broker()
@@ -190,7 +190,7 @@ class Suites:
     def _environment_difference(
         self, name: str, scenarios: dict[int, Any], own: dict[int, Conversation]
     ) -> Comparison:
-        """Explain why a scenario runs differently in two versions whose frontends act alike.
+        """Explain why a scenario differs in two versions whose frontends agree, or report a gap.
 
         The cause is then a change in the scenario itself, or in the simulated control plane or
         stores.
@@ -254,7 +254,7 @@ class Suites:
 
 
 def calls_to_divergence(old: Conversation, new: Conversation) -> list[Message]:
-    """Return the call messages of two diverging runs, through the call in which they differ."""
+    """Return the calls of two runs up to their first difference; if none, the differing message."""
     found = first_divergence(old, new)
     assert found is not None, "they differ"
     shared = new.messages[: found[0] + 1]
@@ -335,7 +335,7 @@ def case_texts(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) 
 
 
 def with_expected_reply(version: SpecVersion, text: str) -> str:
-    """Return a case's text, expecting this version's last reply; unchanged if it cannot run."""
+    """Make a case's last step expect this version's reply; keep the text if it cannot run."""
     try:
         case = version["parse"](text)
         run = version["begun"](case)

@@ -30,7 +30,7 @@ Moves = Sequence[tuple[str, StepEnd]]
 
 
 def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
-    """Compare the two versions in every state of a scope that both reach by the same steps."""
+    """Compare two versions in up to `max_states` states that both reach by the same steps."""
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
     result = Comparison(probes=[*pair.sources.ran], gaps=[*definition_gaps(pair, name, old, new)])
@@ -214,7 +214,7 @@ def as_case_steps(
 
 
 def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results.VersionEnding:
-    """Run a case in one version, and return an ending that lists the invariants it breaks.
+    """Run a case in one version; return the invariants it breaks, or the model error it raises.
 
     The result also holds the text of a case file that expects this violation.
     """

@@ -114,7 +114,7 @@ def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
 
 
 def _baseline_commits() -> list[str]:
-    """Return the latest commit, and the last that changed the recorded sizes, if in a checkout."""
+    """Return the latest commit and the last to change the recorded sizes; [] outside a checkout."""
     with suppress(CommandError):
         if working_copy() == INSTALLED:
             logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))

@@ -58,7 +58,7 @@ class Overdue(KeyboardInterrupt):
 
 
 def compare(pair: Pair, selection: CompareSelection) -> Comparison:
-    """Compare two versions. Raises CommandError if one of them cannot be imported."""
+    """Compare two versions. Raises CommandError if an import fails or nothing can be compared."""
     check_applicable(pair, selection.scopes)
     result = Comparison()
     selection = adjust_selection(selection, pair)
@@ -104,7 +104,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
 
 
 def adjust_selection(selection: CompareSelection, pair: Pair) -> CompareSelection:
-    """Adjust what to compare to the repairs, defects or remedies that the versions have.
+    """Adjust what to compare to the new version's repairs, or else to any defects or remedies.
 
     If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
     scenarios are skipped, because they describe the unrepaired protocol.
@@ -144,7 +144,7 @@ def shrink_difference(suites: Suites, difference: VersionDifference) -> Comparis
 
 
 def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Iterator[str]:
-    """Yield the scopes to compare: those of the named or default ones that both versions have.
+    """Yield the named or default scopes that both versions have; raise if neither has one.
 
     The default ones are those of a default check, and the open search of each starting state.
     A scope that only one version has is noted in `result` as not compared.
@@ -168,7 +168,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
 
 
 def load_suites(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:
-    """Return both versions' suites; None, noted in `result`, if no frontend can play a version."""
+    """Return both versions' scenario suites; if one has no adapter, note a gap and return None."""
     found = []
     for version in pair:
         broker = broker_factory(version)
@@ -200,7 +200,7 @@ def run_tasks(pair: Pair, tasks: Sequence[CompareTask], seconds: float) -> Compa
 
 
 def run_task(pair: Pair, seconds: float, task: CompareTask) -> Comparison:
-    """Run one task with a time limit; if it raises or times out, note it as not compared."""
+    """Run a task with a time limit; note a timeout, interrupt or ordinary error as not compared."""
 
     def raise_overdue(*_: object) -> None:
         raise Overdue
@@ -240,7 +240,7 @@ def describe_error(pair: Pair, error: BaseException) -> str:
 
 
 def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDifference]:
-    """Merge the differences between versions that have the same cause, and sort them by clause.
+    """Merge differences of one cause, unless scopes show different kinds; sort them by clause.
 
     Each merged difference keeps the shortest example run, preferring one from a scope to one from a
     scenario.

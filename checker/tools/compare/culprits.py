@@ -70,7 +70,7 @@ def clauses_of(code: CodeType) -> tuple[str, ...]:
 
 @contextmanager
 def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
-    """Record a version's function calls in the `with` block, in the order in which they return."""
+    """Record a version's calls in order of return, except generators and nested functions."""
     calls: list[FunctionCall] = []
     stack: list[FunctionCall] = []
 

@@ -238,7 +238,7 @@ class Loader(SourceFileLoader):
 
 
 def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
-    """Run git in the working copy."""
+    """Run git in the working copy, capturing its output; a failing exit code does not raise."""
     command = ["git", "-C", str(working_copy()), *arguments]
     try:
         return subprocess.run(command, capture_output=True, check=False)  # noqa: S603 - no shell
@@ -289,7 +289,7 @@ def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
 
 
 def as_baseline(version: SpecVersion, other: SpecVersion) -> SpecVersion:
-    """Prepare `version` as the baseline for `other`, if `other` has a remedy applied.
+    """Make `version` the baseline if `other` has a remedy and `version` has no defect or remedy.
 
     Both then build their models as the remedy's finding does, which may select another mode.
     Otherwise `version` is returned unchanged.

@@ -117,7 +117,7 @@ def _call_with_timeout(
 
 
 def _try_clean_up(function: Callable[..., Any], *given: object) -> None:
-    """Call a function of Dask that cleans up. The scheduler may be gone, so failure is ignored."""
+    """Call a clean-up function of Dask with a timeout. Ignore errors: the scheduler may be gone."""
     with suppress(Exception):
         _call_with_timeout(LEAVING_SECONDS, function, *given, is_last=True)
 
@@ -173,7 +173,7 @@ class Scheduler:
             raise CommandError(f"nothing was done: {self._trouble}", Exit.UNFINISHED)
 
     def _call_client(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
-        """Return a client function's result; once any call has failed, return None at once."""
+        """Call with a timeout; on an error, note it and return None, as all later calls will."""
         try:
             return None if self._trouble else _call_with_timeout(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
@@ -181,7 +181,7 @@ class Scheduler:
             return None
 
     def _check_workers(self) -> bool:
-        """Return whether to keep waiting for the workers; raise if one has another Python."""
+        """Return False on an error or a long lack of workers; raise if Python versions differ."""
         threads = self._call_client(self._client.nthreads) or {}
         if threads.keys() - self._known and (
             versions := self._call_client(self._client.get_versions)
@@ -239,7 +239,7 @@ class Scheduler:
         ]
 
     def _as_completed(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
-        """Wait for the futures in `waiting`, and yield the index of each as it finishes.
+        """Yield the index of each future as it ends; the caller must remove it from `waiting`.
 
         Stops early on an interrupt, or if the scheduler or all its workers are gone.
         """
@@ -256,7 +256,7 @@ class Scheduler:
                     tell(self._progress)
 
     def _result_of(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
-        """Return a finished future's result as a list of one item, or an empty list if it has none.
+        """Return [the future's result], or warn and return []; raise TimeoutError on a timeout.
 
         Raises the CommandError with which the call failed, if any.
         """

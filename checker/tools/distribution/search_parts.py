@@ -87,7 +87,7 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
 
 
 def _merge_invariant_reports(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
-    """Merge the reports of one invariant from all parts."""
+    """Merge an invariant's reports from all parts; the verdict is `holds` if `is_whole`."""
     cases = [each.cases for each in laws if each.cases is not None]
     met = [each.met for each in laws if each.met is not None]
     return replace(

@@ -54,7 +54,7 @@ def run(sources: bytes, call: bytes, topic: str, python: str) -> tuple[str, str,
 
 
 def _call_child(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None:  # noqa: ANN401 - Dask has few types
-    """Send a pickled call to the child process, and return its pickled outcome.
+    """Send the child a pickled call; return the pickled outcome. Cancelling kills the child.
 
     Progress messages are forwarded as Dask events under `topic`. Returns None if the process ends
     without an outcome.

@@ -32,7 +32,7 @@ def explanation_of(name: str) -> explanations.Explanation | None:
 
 
 def known_names() -> Iterator[str]:
-    """Yield the name of each defect, finding and invariant, and the titles of the first two."""
+    """Yield the names and titles of all defects and findings, then the names of invariants."""
     for each in DEFECTS + FINDINGS:
         yield each.name
         yield each.title
@@ -60,7 +60,7 @@ def invariants_of_clause(name: str) -> tuple[str, ...]:
 
 
 def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
-    """Return the explanation of an invariant.
+    """Return the explanation of an invariant. For its example, defects come before findings.
 
     Its example is the defect or finding that breaks the invariant in the fewest steps.
     """

@@ -202,7 +202,7 @@ def describe_scenario(name: str) -> Facts:
 
 
 def describe_profile(name: str) -> Facts:
-    """Describe a profile: a group of calls, with the scenarios that test them."""
+    """Describe a profile (a group of calls), and give the command that runs its scenarios."""
     if name == DEFENSIVE:
         yield "about", "the scenarios with inputs that no real caller or control plane produces"
     else:

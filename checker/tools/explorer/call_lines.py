@@ -47,7 +47,7 @@ def format_briefly(term: object) -> str:
 
 
 def call_in_words(frontend: str, call: str, args: object) -> str:
-    """Describe a call in one line: the caller, the function and the given arguments."""
+    """Describe a call in one line: caller, function and, except for `open`, the arguments."""
     said = format_briefly(args) if args and call != "open" else "empty"
     return f"{frontend} calls {call}" + f"({said})" * (said != "empty")
 

@@ -127,7 +127,7 @@ class CallStepper:
         return self._kept[visit].cluster
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """Return the fields of a visited state as strings, in the format of a recording."""
+        """Return a visited state's fields as brief phrases, each cut to 4,000 characters."""
         return {name: in_brief(term, 4000) for name, term in self._kept[visit].shown.items()}
 
     def _next_index(self, path: Path) -> int:
@@ -146,7 +146,7 @@ class CallStepper:
         return due
 
     def _next_steps(self, path: Path) -> Iterator[Offer]:
-        """Yield (choice, step) for each possible next step: the case's, a message's or a call."""
+        """Yield (choice, step) for the case's next step, each message and each offered call."""
         kept, due = self._kept[path[-1]], self._next_index(path)
         messages = kept.messages
         for step in self.case.steps[due : due + 1]:
@@ -180,7 +180,7 @@ class CallStepper:
                     yield name, item, one
 
     def _snapshot(self, step: AnyStep | None, heard: Heard) -> CaseSnapshot:
-        """Return what the explorer shows after `step`: the cluster, its state and the choices."""
+        """Return the cluster and state after `step`, with the choices for messages in flight."""
         run = self._run
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
         now, topics = (

@@ -70,7 +70,7 @@ def pack(text: str) -> str:
 
 
 def unpack(word: str) -> str:
-    """Decode and decompress a string that `pack` produced. Raises ExplorerError if damaged."""
+    """Return the text that `pack` encoded. Raises ExplorerError if it is damaged or too long."""
     stream = zlib.decompressobj()
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()

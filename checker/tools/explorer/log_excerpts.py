@@ -174,7 +174,7 @@ class Frames:
         raise log_changed_error(min(due))
 
     def _is_relevant(self, event: LogEvent) -> bool:
-        """Return whether an event is pinned, is an `open` or `snapshot`, or affects the ranges."""
+        """Return True for a pinned, `open`, `snapshot` or range event, or if no range is set."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True
@@ -202,7 +202,7 @@ class Frames:
             self._logged.apply_event(event)
 
     def _draw(self, event: LogEvent) -> None:
-        """Add the frame that shows the state after an event."""
+        """Apply an event and add a frame for it; for the first event, also a frame before it."""
         logged, place, nodes = self._logged, event.place, sorted(self._frontends)
         notes = [f"Left out here, but in the picture: {counted(self._skipped, 'earlier event')}."]
         notes, self._skipped = notes * bool(self._skipped), 0

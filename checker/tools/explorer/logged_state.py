@@ -105,7 +105,7 @@ class LoggedState:
                     self._apply_command(each.get("request"), each.get("reply"))
 
     def record_frontend(self, event: LogEvent, stamp: Stamp) -> None:
-        """Merge `stamp` into the known state of the event's frontend, which a restart resets."""
+        """Merge the tracked ranges of `stamp` into the frontend's state, which a restart resets."""
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
             self._held.pop(node, None)
@@ -249,7 +249,7 @@ def range_box(
 
 
 def copy_boxes(copy: LoggedCopy | None, listed: Segment | None) -> list[Box]:
-    """Return the picture elements for a segment copy: its last records, its fence and its end."""
+    """Return the picture elements for a copy: its last records, its fence and the sealed edge."""
     if copy is None:
         return [Box("nothing", text="removed or cut")]
     first = copy.first if listed is None else min(copy.first, listed.start_offset)

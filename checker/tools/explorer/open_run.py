@@ -120,7 +120,7 @@ class Walk:
         )
 
     def extend(self, tokens: tuple[str, ...]) -> None:
-        """Append steps to the run; stop with a notice at the first one that cannot be taken."""
+        """Append steps, stopping with a notice at an impossible one; raise if they are too many."""
         check_length(len(self.path) - 1 + len(tokens))
         for token in tokens:
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
@@ -188,7 +188,7 @@ class Walk:
         self.stage, self.at = self.subject.stepper_for(self.rule), len(self.path) - 1
 
     def search(self, seconds: float) -> ViolationSearch:
-        """Search for the shortest path from here that breaks an invariant not yet broken."""
+        """Find the nearest new violation ahead; for a case of calls, look only at its steps."""
         if not isinstance(self.stage, stages.ModelStepper):
             return self._next_violation()
         broken = violations_of_run(self.past)
@@ -234,7 +234,7 @@ class Walk:
         )
 
     def as_case(self) -> str:
-        """Return the run so far as the text of a case that passes under `malachi-model run`."""
+        """Return the run so far as a passing case's text; raise ExplorerError if impossible."""
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case

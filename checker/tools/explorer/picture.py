@@ -279,7 +279,7 @@ class ClusterDrawing:
         return Box("segment", title, boxes=rows, note=note)
 
     def record_boxes(self, segment_id: SegmentId, log: Log, edge: int | None) -> Iterator[Box]:
-        """Yield boxes for the records in one copy of a segment.
+        """Yield boxes for the last `MOST_RECORDS` records in one copy of a segment.
 
         Markers between them show the fence, the sealed end and the positions of consumers.
         """

@@ -346,7 +346,7 @@ def shown_violations(path: Path, rule: str, first: str) -> Iterator[ShownViolati
 
 
 def guide_of(walk: Walk) -> Guide | None:
-    """Return the lesson's text for the current position, or None outside a lesson."""
+    """Return the lesson's text for this position; None outside a lesson or under another rule."""
     lesson, planned = walk.subject.lesson, walk.subject.recorded
     if lesson is None or walk.rule != walk.subject.rule:
         return None

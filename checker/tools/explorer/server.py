@@ -81,7 +81,7 @@ class Handler(BaseHTTPRequestHandler):
             self.send(page.read_bytes(), found[1])
 
     def do_POST(self) -> None:
-        """Reply to a JSON request with a screen.
+        """Reply to a JSON request with a screen or an error; refuse one that is too large.
 
         Only JSON is accepted, which pages of other sites cannot send to this host.
         """

@@ -252,7 +252,7 @@ def _carried_message(task: Task) -> MessageInFlight | None:
 
 
 def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add any other state variable to `cluster`: as a read, a cursor, or the text in `said`."""
+    """Add a state variable of any remaining kind to the reads, cursors or facts of `cluster`."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):

@@ -72,7 +72,7 @@ class Stepper(Protocol):
         """Return the steps that are possible at the end of a path."""
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take the next step `token` after the run `path`; return the new state, or None."""
+        """Take step `token` after the run `path`; return the new state, or None if not offered."""
 
     def cluster(self, visit: Visit) -> snapshots.DrawnCluster:
         """Return a visited state as a `DrawnCluster`, for drawing."""
@@ -82,7 +82,7 @@ class Stepper(Protocol):
 
 
 def slug(words: str) -> str:
-    """Replace spaces and punctuation by hyphens, so that a phrase can appear in a link."""
+    """Replace each run of spaces and punctuation, except `.` and `_`, by a hyphen, for a link."""
     return re.sub(r"[^\w.]+", "-", words)
 
 

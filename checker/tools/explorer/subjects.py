@@ -154,7 +154,7 @@ def model_of(scope: Scope, rule: str) -> Model:
 
 
 def rule_in_words(rule: str, scope: str = "") -> str:
-    """Return a description of the named set of rules, with the repairs that the scope has."""
+    """Describe the named rules: their defect, remedy or assumption, else their repairs or mode."""
     repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parse_name(scope).repairs}]
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
@@ -254,7 +254,7 @@ def counterexample_case(found: Evidence, trace: Trace) -> str:
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:
-    """Open a defect, finding or assumption, with its stored or newly searched counterexample."""
+    """Open a defect, finding or assumption, with a stored or searched counterexample, if any."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
@@ -276,7 +276,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
 
 
 def case_subject(case: Case) -> ExplorerSubject:
-    """Return a case file, of frontend calls or of a scope's steps, as a subject of the explorer."""
+    """Return a case of calls or of a scope's steps as an explorer subject; raise if too long."""
     name, about = case.heading.name, case.heading.about
     check_length(len(case.steps))
     if isinstance(case, CallCase):

@@ -148,7 +148,7 @@ def menu_lines(entries: Iterable[MenuEntry]) -> Iterator[str]:
 
 
 def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
-    """Wrap lines to `width` columns, and escape their control characters."""
+    """Wrap lines at spaces to `width` columns, escape control characters, and drop blank lines."""
     for line in (printable(each) for some in lines for each in some.split("\n")):
         indent = " " * (len(line) - len(line.lstrip()))
         yield from wrap(

@@ -77,7 +77,7 @@ class FailureRecorder:
         return report
 
     def classify(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
-        """Classify a test's failure as a failed assertion, a timeout or another exception."""
+        """Return `assertion`, `time` or `exception`; an assert outside tests is an `exception`."""
         if raised is None or isinstance(raised.value, pytest.fail.Exception):
             return "assertion"
         if isinstance(raised.value, Overtime):

@@ -237,7 +237,7 @@ def renamed_definition(mutant: Mutant, number: int) -> str:
 def _ill_typed_names(
     copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]
 ) -> set[str]:
-    """Run mypy, and return the names of the mutants in which it reports errors."""
+    """Return the mutants in which mypy finds errors; raise NoTypesError on any other error."""
     command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
     command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]
     command += ["--no-pretty", "malachi_model"]

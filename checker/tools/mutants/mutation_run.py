@@ -69,7 +69,7 @@ class Journal:
         return [said for each, said in self.lines if each == kind]
 
     def append_line(self, kind: Kind, said: Mapping[str, Any] | list[str] | str) -> None:
-        """Append a line to the journal, and sync it to disk."""
+        """Append a line to the journal, and sync it to disk if the journal has a file."""
         self.lines.append((kind, said))
         if self.path is not None:
             with self.path.open("a", encoding="utf-8") as stream:
@@ -327,7 +327,7 @@ class MutationRun:
     def _measure_coverage(
         self, pool: Pool
     ) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
-        """Measure, journal and return which tests, and which scopes, execute each statement."""
+        """Journal and return which tests and scopes run each statement; raise if one fails."""
         known = {each["name"] for each in self.journal.entries("probed")}
         scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
@@ -440,7 +440,7 @@ def is_importable(mutant: Mutant) -> bool:
 
 
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Return whether `names` selects a mutant by its name or a prefix of it; empty selects all."""
+    """Return whether `names` is empty, or has the mutant's name, whole or up to a colon."""
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
@@ -459,7 +459,7 @@ def relevant_test_files(root: Path) -> list[str]:
 
 
 def imports_reference(text: str) -> bool:
-    """Return whether a test file's text imports the reference, or a module that runs it."""
+    """Return whether an unindented line imports the reference, or a module that runs it."""
     starts = [f"{word} {name}" for word in ("from", "import") for name in REACHES]
     return any(line.startswith(tuple(starts)) for line in text.splitlines())
 

@@ -51,7 +51,7 @@ def unwrap_function(value: object) -> FunctionType | None:
 
 
 def clear_caches() -> None:
-    """Clear the cache of every cached function in the project and its tests."""
+    """Clear the caches of module-level functions in the project's and tests' loaded modules."""
     for name, module in sorted(sys.modules.items()):
         if name.split(".")[0] in PACKAGES:
             for value in list(vars(module).values()):
@@ -142,7 +142,7 @@ class CoverageProbes:
         clear_caches()
 
     def executed_statements(self) -> list[Probe]:
-        """Return (module name, line) of each statement that has run since `start`."""
+        """Return (module name, line) of each statement that has run since the last `reset`."""
         return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
 
 
@@ -167,7 +167,7 @@ def _child_bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
 
 
 def _with_probes(page: Module, first: int) -> ast.Module:
-    """Return a module's syntax tree with a coverage marker added for each statement.
+    """Return a module's syntax tree with a coverage marker for each statement in a function.
 
     The markers are numbered from `first`.
     """
@@ -179,7 +179,7 @@ def _with_probes(page: Module, first: int) -> ast.Module:
 
 
 def _insert_probes(body: list[ast.stmt], numbers: dict[int, int]) -> None:
-    """Insert a coverage marker before each statement that has an index in `numbers`, by `id`."""
+    """Insert a coverage marker before each statement whose `id` is in `numbers`, recursively."""
     for node in list(body):
         if id(node) in numbers:
             (probe,) = ast.parse(f"{HITS}[{numbers[id(node)]}] = 1").body

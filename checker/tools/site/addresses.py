@@ -62,7 +62,7 @@ class Links:
                 yield f"{where} links to {address}, but that page has no such anchor"
 
     def _link_mentions(self, name: str, text: str) -> Iterator[nodes.Node]:
-        """Yield a string as nodes, with each id and source location turned into a link."""
+        """Yield a string as nodes, linking ids of other pages and places in existing files."""
         done = 0
         for found in MENTION.finditer(text):
             entry = self.book.entries.get(found["id"])

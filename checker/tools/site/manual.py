@@ -63,7 +63,7 @@ def redirects(pages: Iterable[str]) -> dict[str, str]:
 
 
 def strip_myst_syntax(text: str) -> str:
-    """Return Markdown without HTML comments and directives, so MyST renders it as GitHub does."""
+    """Drop HTML comment blocks and turn MyST directives into code blocks, as GitHub shows them."""
     lines = text.split("\n")
     for token in MarkdownIt().parse(text):
         first, end = token.map or (0, 0)

@@ -28,7 +28,7 @@ class Ranking:
         self._weights: defaultdict[str, dict[str, int]] = defaultdict(dict)
 
     def add(self, name: str, document: nodes.document, *, is_generated: bool) -> None:
-        """Count the words of a page."""
+        """Store a page's search weight for each word; long and generated pages weigh less."""
         counts: Counter[str] = Counter()
         self._count_words(document, 1, counts)
         scale = 1000 * (GENERATED if is_generated else 1) / sqrt(max(counts.total(), SHORTEST))
@@ -41,7 +41,7 @@ class Ranking:
         return f"const WEIGHTS = {weights};\n"
 
     def _count_words(self, node: nodes.Node, weight: int, counts: Counter[str]) -> None:
-        """Add the words under a node to `counts`; those of headings weigh more."""
+        """Add a node's words to `counts`, skipping `no-search` parts; headings weigh more."""
         if isinstance(node, nodes.Text):
             for word in WORD.findall(node.lower()):
                 counts[self._stem(word)] += weight

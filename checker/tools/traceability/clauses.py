@@ -106,7 +106,7 @@ def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
 
 
 def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
-    """Return each clause with its code, tests, invariants and defects; no tests if installed."""
+    """Return each clause with its code, invariants, defects and, in a source checkout, tests."""
     code, tests = code_by_clause(root), citing_tests_by_clause(root)
     laws = invariants_by_clause(root)
     defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
@@ -257,7 +257,7 @@ def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str,
 
 
 def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
-    """For each clause, try a sample of its code's mutants until one of its tests kills one.
+    """For each clause, try sample mutants of its code until a test citing the clause fails.
 
     Yield (clause id, result), where the result is None if no such mutant is found.
     """
@@ -429,7 +429,7 @@ def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
 
 
 def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
-    """Rewrite `breaking.toml`, with a mutant for each wanted clause that nothing breaks yet.
+    """Find a mutant for each wanted clause that nothing breaks; return BROKEN if one has none.
 
     One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
     """

@@ -55,7 +55,7 @@ def missing_rows_of_acts(root: Path) -> Iterator[str]:
 
 
 def missing_scopes() -> Iterator[str]:
-    """Yield a line for each kind of act that no default scope names, or no repaired scope."""
+    """Yield a line for each kind of act that the default scopes, or the repaired ones, lack."""
     default = (each for each in SCOPES if each.level is Level.QUICK)
     repaired = (each for each in SCOPES if parse_name(each.name).repairs)
     for name, scopes in (("open-NAME", default), ("open-NAME-repaired", repaired)):

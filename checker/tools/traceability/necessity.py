@@ -84,12 +84,12 @@ def required_invariants() -> tuple[KnownInvariant, ...]:
     ones, which exist only to show a finding.
     """
 
-    def order(law: KnownInvariant) -> tuple[str, int, str]:
+    def clause_sort_key(law: KnownInvariant) -> tuple[str, int, str]:
         chapter, _, number = law.clause.partition("-")
         return chapter, int(number), law.name
 
     ours = (law for law in searched_invariants().values() if any(map(is_broker_scope, law.scopes)))
-    return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=order))
+    return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=clause_sort_key))
 
 
 def is_broker_scope(scope: str) -> bool:
@@ -98,7 +98,7 @@ def is_broker_scope(scope: str) -> bool:
 
 
 def format_entries(found: Iterable[Necessity]) -> str:
-    """Return the text of `necessity.toml` for these entries, each an invariant with its defect."""
+    """Return the text of `necessity.toml`: each invariant with its defect, or why it is kept."""
     lines = [HEAD.rstrip()]
     for each in found:
         lines += ["", "[[law]]", f'law = "{each.law}"']

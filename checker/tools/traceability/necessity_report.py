@@ -80,7 +80,7 @@ class NecessityRow:
 
     @property
     def description(self) -> str:
-        """A line that names the defect that only this invariant catches, or says why not."""
+        """A line with the defect that only this invariant catches, or the reason to keep it."""
         if self.entry is None:
             return "NOT LISTED"
         if self.entry.stays:

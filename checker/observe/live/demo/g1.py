@@ -54,7 +54,7 @@ class G1Session(sessions.DemoSession):
         return {"count": len(records)}
 
     async def _fetch(self, asked: Fields) -> Fields:
-        """Answer a fetch request, and wait up to `wait_ms` for records."""
+        """Answer a fetch, waiting up to `wait_ms` for records; a member's cursor is ignored."""
         is_member = asked["group"] is not None and asked["member"] is not None
         if asked["cursor"] is not None and not is_member:
             positions = _require_positions(asked)
@@ -108,12 +108,12 @@ class G1Session(sessions.DemoSession):
         return {}
 
     async def _subscribe(self, asked: Fields) -> None:
-        """Give a subscriber its window as credit, and start to push pages to it."""
+        """Give a subscriber its window, up to a cap, as credit, and start to push pages to it."""
         self._credit = min(asked["window"] or sessions.DEFAULT_PAGE, sessions.LARGEST_WINDOW)
         self.start_task(self._push_pages(asked, self.correlation))
 
     async def _push_pages(self, asked: Fields, correlation: int) -> None:
-        """Push pages to a subscriber while its credit, a number of records, is not used up."""
+        """Push pages while the subscriber has credit for records; when it has none, wait."""
         positions = self._committed_positions(asked)
         while self._credit is not None:
             await self.wait_while_paused()

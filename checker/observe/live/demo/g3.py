@@ -235,7 +235,7 @@ class G3Session(DemoSession):
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
-        """Await an append's result, send the acknowledgement, and end the stream if it moved."""
+        """Await an append and acknowledge in order; end the stream after a move or a roll."""
         stream.ended[sequence], errors = await answer, []
         await self.wait_while_paused()
         while stream.answered in stream.ended:
@@ -328,7 +328,7 @@ class G3Session(DemoSession):
         return {"page": await self.long_poll(asked["wait_ms"], poll)}
 
     async def _open_consume(self, asked: Fields) -> Fields:
-        """Open a consumer stream, and start to push pages on it."""
+        """Open a consumer stream, its window capped at `LARGEST_WINDOW`, and start its pushes."""
         range_id, number = self._requested_range(asked), next(self._numbers)
         cursor = self._start_cursor(range_id, asked)
         stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
@@ -339,7 +339,7 @@ class G3Session(DemoSession):
     async def _push_pages(
         self, number: int, stream: ConsumerStream, cursor: Cursor, asked: Fields
     ) -> None:
-        """Push pages on a consumer stream whenever its window has room."""
+        """Push pages whenever a stream's window has room, and end it if its range moves."""
         while number in self._streams:
             await asyncio.sleep(sessions.POLL)
             await self.wait_while_paused()
@@ -375,7 +375,7 @@ class G3Session(DemoSession):
         return {"generation": group.generation, "session_ms": SESSION_MS, "ranges": ranges}
 
     async def _heartbeat(self, asked: Fields) -> Fields:
-        """Renew a member's session, and return its ranges. Raises RequestError."""
+        """Renew a member's session and return its ranges. Raises RequestError if it is unknown."""
         group, active = self.group_of(asked)
         group.rebalance(active)
         if (asked["member"] or "") not in group.heard:
@@ -383,7 +383,7 @@ class G3Session(DemoSession):
         return await self._join_group(asked)
 
     async def _commit(self, asked: Fields) -> Fields:
-        """Commit a member's positions, if it holds their ranges. Raises RequestError."""
+        """Record a member's positions and heartbeat; RequestError unless it holds the ranges."""
         group, active = self.group_of(asked)
         member, topic = asked["member"] or "", sessions.topic_of(asked)
         tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}

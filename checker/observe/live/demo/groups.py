@@ -27,7 +27,7 @@ class Membership:
     """For each range, the member that holds it and the generation in which it was assigned."""
 
     def join(self, member: str, ranges: Sequence[int]) -> list[int]:
-        """Add a member or record its heartbeat, rebalance the group, and return its ranges."""
+        """Add a member or record its heartbeat, rebalance, and return the member's ranges."""
         self.rebalance(ranges)
         if not self.heard:
             self.generation = (self.generation // EPOCH + 1) * EPOCH
@@ -41,7 +41,7 @@ class Membership:
         self.rebalance(ranges)
 
     def rebalance(self, ranges: Sequence[int]) -> None:
-        """Evict members whose session has expired, and distribute the ranges among the others."""
+        """Evict expired members, reassign the ranges, and start a new generation if any moved."""
         oldest = monotonic() - SESSION_MS / 1000
         self.heard = {member: at for member, at in self.heard.items() if at > oldest}
         members = sorted(self.heard, reverse=True)

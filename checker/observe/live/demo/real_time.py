@@ -101,7 +101,7 @@ class RunningCluster(Cluster):
         self._run_task(Task(act.__name__, front, given))
 
     def _run_task(self, task: Task) -> None:
-        """Run one task, or postpone it while its node is halted, and send its messages."""
+        """Run a task and send its messages; postpone it if halted; store any error in `crash`."""
         if self.crash.done():
             return
         if task.incarnation is not None and task.front in self.halted and task.name not in ARRIVING:
@@ -155,7 +155,7 @@ class RunningCluster(Cluster):
         return self.is_lossy and self._random.random() < LOSS
 
     def report(self, fact: Fact) -> None:
-        """Pass an acknowledgement or a refusal to the produce request that waits for it.
+        """Answer a waiting produce once each of its records is acknowledged or refused.
 
         No invariant is checked here, because this cluster is judged by its clients' history.
         """
@@ -199,10 +199,10 @@ class RunningCluster(Cluster):
         self._switch_to(front)
         self.front, reply = self.rules.create_topic(self.front, topic, BITS, self.tell)
         self._created.setdefault(topic, self.surroundings.now)
-        self._raise_if_refused(reply)
+        self._flush_and_raise_if_refused(reply)
 
     def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
-        """Start a produce, and return a future that gets its error text, or "" on success."""
+        """Tag the records with serials and produce them; the future gets the error text or ""."""
         request = OpenProduce(len(records), asyncio.get_running_loop().create_future())
         numbered = []
         for each in records:
@@ -226,7 +226,7 @@ class RunningCluster(Cluster):
         page = self.rules.read_consume(self.front, range_id, cursor, vocabulary.Count(most), serve)
         if self.rules.after_page is not None:
             self.front = self.rules.after_page(self.front, range_id, page)
-        self._raise_if_refused(page)
+        self._flush_and_raise_if_refused(page)
         assert not isinstance(page, Refusal), "it was raised"
         return page, [sources.get(each.headers[-1][1], range_id) for each in page.records]
 
@@ -253,14 +253,14 @@ class RunningCluster(Cluster):
         """Commit the positions of a group. Raises RequestError."""
         self._switch_to(front)
         self.front, reply = self.rules.commit_offset(self.front, group, topic, positions, self.tell)
-        self._raise_if_refused(reply)
+        self._flush_and_raise_if_refused(reply)
 
     def commits_of(self, front: str, topic: TopicName, group: Group) -> Positions:
         """Switch to a frontend, and return a group's committed positions in its view."""
         self.switch_to(front)
         return self.rules.committed_offsets(self.front, group, topic)
 
-    def _raise_if_refused(self, reply: object) -> None:
+    def _flush_and_raise_if_refused(self, reply: object) -> None:
         """Send the pending messages, and raise RequestError if the reply is an error."""
         self._send_messages()
         if error := error_of(reply):

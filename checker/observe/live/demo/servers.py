@@ -84,7 +84,7 @@ class Demo:
     def accept(
         self, front: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Serve a new connection, or abort it if the node is killed.
+        """Serve a new connection; abort it if the node is killed or the simulation has crashed.
 
         A killed node keeps listening so that no other process takes its port.
         """
@@ -133,7 +133,7 @@ class Demo:
         self.cluster.start_act(coordinating.stop, front, BROKERS[front])
 
     async def resume(self, variables: Variables) -> None:
-        """Resume a paused or cut-off node, and stop the random loss of messages."""
+        """Resume a paused or cut-off node, bring its broker back, and stop losing messages."""
         front = self._target_frontend(variables)
         self.cluster.halted.discard(front)
         self.cluster.is_lossy = False
@@ -146,7 +146,7 @@ class Demo:
         self.close_connections(self._target_frontend(variables))
 
     async def restart(self, variables: Variables) -> None:
-        """Restart a node with its disk intact and its memory lost."""
+        """Restart a node with its disk intact and its memory lost; stop random message loss."""
         await self.resume(variables)
         self.cluster.start_act(refreshing.restart, self._target_frontend(variables))
         self._killed.discard(self._target_frontend(variables))

@@ -59,7 +59,7 @@ class DemoSession:
         """The handler for each API key; empty until the login has succeeded."""
 
     def handlers(self) -> dict[int, Handler]:
-        """Return the handler for each API key."""
+        """Return the handlers that all kinds of session share, by API key."""
         return {ApiKey.CREATE_TOPIC: self._create_topic, ApiKey.LEAVE_GROUP: self._leave_group}
 
     def refusal_of(self, key: int) -> str:
@@ -160,7 +160,7 @@ class DemoSession:
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Repeat `look` until it gives records or the wait is over; return its last page."""
+        """Repeat `look` until it gives records, for `wait_ms` (at most 30 s); return its page."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
