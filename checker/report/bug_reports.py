@@ -126,8 +126,8 @@ def _fix_options(bug: Bug) -> Iterator[str]:
     options += [f"Do nothing.** That costs no work, and leaves this: {bug.harm}."]
     yield from (f"**{letter}. {each}" for letter, each in zip("ABC", options, strict=False))
     reason = "the model's run no longer does harm with it" if steps else "it is small and local"
-    unchecked = " B was not searched on the model." if bug.instead else ""
-    yield f"Recommendation: A, because {reason}.{unchecked}"
+    stopgap = " B can be a stopgap, but was not searched on the model." if bug.instead else ""
+    yield f"Recommendation: A, because {reason}.{stopgap}"
 
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
@@ -148,8 +148,8 @@ def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) 
         return
     if status.promise:
         yield (
-            "This test asserts the promise to the client. On a stand-in for Malachi's modules it"
-            " fails without the fix, and passes with it:"
+            "This test asserts the promise to the client. On a stand-in that we wrote for Malachi's"
+            " modules, it fails without option A, and passes with it:"
         )
         yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
         yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
@@ -162,6 +162,8 @@ def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) 
             f"The helper imitates {IMITATED[status.switch]}, so it cannot see a fix there. Its"
             f" switch `{status.switch}` imitates one."
         )
+    elif status.promise and bug.instead:
+        yield "The helper imitates retention and `BrokerServer`, so it may not see option B."
     repairs = "+".join(each.name for each in planned_repairs(bug))
     yield "With option A, the model holds in the same steps:"
     yield _code_block(f"malachi-model check {status.scope},repairs={repairs}", "sh")

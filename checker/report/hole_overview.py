@@ -144,21 +144,22 @@ def all_descriptions() -> Iterator[str]:
 
 
 def plan_lines() -> Iterator[str]:
-    """Yield the plan of repairs, and then the fixes that need no repair of the protocol."""
+    """Yield the fixes that need no repair of the protocol, and then the steps of the plan."""
     yield fill(
         "The repairs for Malachi, in the order in which to adopt them. Each needs only"
         " earlier ones. They were checked on the model, and have never run in Malachi."
         f" {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
     )
-    for step in PLAN.values():
-        yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
-        yield from fact_lines(facts_of_step(step))
-    yield from ("", "These fixes need nothing else, and can come first:")
+    yield from ("", "First the local fixes, which need nothing else:")
     for bug in (each for each in BUGS.values() if each.fix):
         places = ", ".join(map(place_in_words, bug.places))
         facts = {"Where": places, "Change": bug.fix, "Turns green": ", ".join(bug.scenarios)}
         yield from ("", bug.name, *fact_lines(facts))
+    yield from ("", "Then the repairs of the protocol:")
+    for step in PLAN.values():
+        yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
+        yield from fact_lines(facts_of_step(step))
     yield from ("", AFTERWARDS)
 
 

@@ -7,6 +7,7 @@ from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -417,7 +418,8 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    yield wrap_sentence(f"Rule: {sentence}", "  ")
+    is_promise = law.name in harm.INVARIANTS  # its clause is only one way to keep it
+    yield wrap_sentence(f"Promise: {law.sentence}" if is_promise else f"Rule: {sentence}", "  ")
     yield wrap_sentence(f"Harm: {describe_harm(scope, first.trace)}", "  ")
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
