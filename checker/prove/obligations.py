@@ -296,7 +296,7 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     It covers any current time and any length of timeout.
     """
 
-    def send_fences_at_any_time(draw: Draw) -> Iterable[ProofStep]:
+    def claim_fence_timeouts(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
         entries = start_states.listed_segments(drawer.any_control_plane())
         front = drawer.any_frontend("f1", entries, floors=False)
@@ -315,7 +315,7 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         shape = shape_claim((front, after), *((None, roll) for roll in sent))
         yield ProofStep("time passes", {"f1": front}, {"f1": after}, (*claims, shape))
 
-    return send_fences_at_any_time
+    return claim_fence_timeouts
 
 
 LAWS: tuple[Judgement, ...] = (

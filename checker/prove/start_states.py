@@ -200,7 +200,7 @@ class StateDrawer:
     def any_frontend(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
         """Return a symbolic frontend; with `floors`, its next segment number is concrete.
 
-        It knows only the segments in `entries`, and has the correct start offset for each.
+        It knows only the segments in `entries`, with their true starts if the proof assumes so.
         """
         view = self.earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)

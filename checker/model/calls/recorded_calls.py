@@ -268,7 +268,7 @@ def read_frontend(term: Term, running: Frontend) -> Frontend:
 
 
 def read_view(term: Term, running: View, name: str) -> View:
-    """Decode a recorded control plane into a view, with each topic on the vnode that owns it."""
+    """Decode a recorded control plane into a view; `running` gives the ring and omitted fields."""
     return view_from_metadata(Metadata(**PLANE.decode(term, name)), running)
 
 

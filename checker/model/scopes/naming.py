@@ -421,7 +421,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 def _with_budget(world: World, name: str, number: int) -> World | None:
     """Return a consumer scope's settings with the budget `name` set to `number`.
 
-    Return None if the scope has no such budget.
+    A budget that is a list gets up to so many entries. Return None if the scope has no such budget.
     """
     listed = {
         "keys": tuple(place % 2 for place in range(number)),

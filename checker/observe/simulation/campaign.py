@@ -253,8 +253,8 @@ class Campaign:
     ) -> Iterator[SeedRun]:
         """Play `number` seeds, add each run to the campaign's results, and yield it.
 
-        With `is_steered`, every second seed is a mutation of an earlier seed that reached new
-        coverage. `needs_steps` says that the caller reads `SeedRun.steps`, as an event log does.
+        With `is_steered`, every second seed after the first `WARM` mutates an earlier one that
+        got further. `needs_steps` says that the caller reads `SeedRun.steps`, as an event log does.
         """
         corpus: list[ParentSeed] = []
         fresh = int(first.partition(".")[0])

@@ -50,7 +50,7 @@ def elixir_term(value: object) -> str:
 
 
 def helper_call(function: str, *arguments: str) -> str:
-    """Return the Elixir source of a call into `holes_helper.exs`, leaving out empty arguments."""
+    """Return the Elixir call `function(cluster, ...)` with those arguments that are not empty."""
     return f"{function}({', '.join(('cluster', *filter(None, arguments)))})"
 
 

@@ -144,10 +144,10 @@ class Comparison:
             return "different"
         return "undetermined" if self.gaps else "same"
 
-    def failed_by(self, broker: str) -> list[ScenarioVerdicts]:
-        """Return the scenarios of the other version that the `old` or `new` frontend fails."""
-        others = (each for each in self.verdicts if each.suite != broker)
-        return [each for each in others if getattr(each, broker) != "pass"]
+    def failed_by(self, version: str) -> list[ScenarioVerdicts]:
+        """Return the other suite's differing scenarios that `version` (`old` or `new`) fails."""
+        others = (each for each in self.verdicts if each.suite != version)
+        return [each for each in others if getattr(each, version) != "pass"]
 
     @property
     def direction(self) -> Literal["stricter", "looser", "neither"] | None:
