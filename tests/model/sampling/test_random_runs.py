@@ -220,6 +220,14 @@ def test_a_deleted_topic_s_deadlines_do_not_bind_the_next_topic_with_its_segment
     assert searched((*steps, *again, "5: f1 splits r0"), frozenset()).verdict == "holds"
 
 
+def test_a_head_that_outlives_its_topic_rolls_the_next_topic_s_segment_too_early():
+    steps = ("1: f2 produces a0 at once", "2: f1 deletes t and creates it again at once")
+
+    report = searched((*steps, "3: b3 stops"), frozenset(), brokers=3, roll_at=2)
+
+    assert (report.verdict, report.but_for) == ("holds", ("recreated-topic",))
+
+
 def test_a_step_without_its_message_says_so():
     script = replace(Script(), steps=("1: f1 produces a0 at once", "1: goes on", "2: f1 seals v"))
 
