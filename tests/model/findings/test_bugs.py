@@ -109,7 +109,8 @@ def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
 def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
     assert run(["findings", "--plan"]) == 0
 
-    golden("findings", capsys.readouterr().out.split("\n\n")[2])
+    steps = capsys.readouterr().out.split("\n\n")
+    golden("findings", next(each for each in steps if each.startswith("2. ")))
 
 
 def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
