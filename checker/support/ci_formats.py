@@ -27,7 +27,7 @@ def junit_case(name: str, group: str, *results: Result, seconds: float | None = 
 def junit_xml(
     suites: Mapping[str, list[TestCase]], *properties: tuple[str, str], is_strict: bool = False
 ) -> str:
-    """Return JUnit XML with `properties` in each suite; `is_strict` indents it and omits totals."""
+    """Format test suites as JUnit XML. The strict form is indented and has no overall totals."""
     xml, written = JUnitXml(), BytesIO()
     for name, cases in suites.items():
         suite = TestSuite(name)

@@ -13,7 +13,7 @@ def is_docstring(node: ast.AST) -> bool:
 
 
 def parse_stripped(source: str, *, is_typed: bool) -> ast.Module:
-    """Parse a module and remove its docstrings; also its type annotations, unless `is_typed`."""
+    """Parse a module without its docstrings, and keep its annotations only if `is_typed`."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
@@ -45,7 +45,7 @@ class Definition:
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Definition]]:
-    """Yield each definition or import by qualified name; other statements by their first line."""
+    """Yield each statement of a module or class, with a name that identifies it across versions."""
     for node in body:
         above = "".join(f"@{ast.unparse(each)} " for each in getattr(node, "decorator_list", ()))
         match node:

@@ -27,7 +27,7 @@ class Edit(NamedTuple):
 
 
 def _git(*arguments: str) -> str:
-    """Run git in this program's source folder and return its output; empty if git fails."""
+    """Return the output of git in this program's source folder, or an empty string if it fails."""
     with suppress(OSError, subprocess.CalledProcessError):
         command = ["git", "--no-optional-locks", "-C", str(INSTALLED), *arguments]
         done = subprocess.run(command, capture_output=True, check=True)  # noqa: S603 - no shell
@@ -104,7 +104,7 @@ def _evaluate(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
 
 
 def _exchange_code(current: Any, old: FunctionType, undo: ExitStack) -> None:  # noqa: ANN401 - a function, decorated or not
-    """Give a function the code and defaults of `old` until `undo` closes; clear any memo of it."""
+    """Make a function run the code of `old`, with its cache cleared, until `undo` closes."""
     if hasattr(current, "cache_clear"):
         current.cache_clear()
         undo.callback(current.cache_clear)

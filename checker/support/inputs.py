@@ -92,7 +92,7 @@ def rereadable_path(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """Read text, converting line ends to LF. Raises UnreadableError, also above `longest` bytes."""
+    """Return a file's text with LF line ends. Raises UnreadableError if unreadable or too long."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -165,7 +165,10 @@ def read_batches(
 
 
 def open_as_utf8(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
-    """Return a UTF-8 reader of the later lines, and the first line, up to `longest` + 1 bytes."""
+    """Detect a file's encoding, and read its first line, up to `longest` + 1 bytes.
+
+    Returns a reader of the remaining lines, and that first line. Both are in UTF-8.
+    """
     # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
     lone = LONE_RETURN.search(file.peek(), 0, longest)
     line = file.readline(lone.end() if lone else longest + 1)
@@ -208,7 +211,10 @@ class Utf8Stream(io.RawIOBase):
         return size
 
     def _convert(self, chunk: bytes) -> bytes:
-        """Re-encode a chunk with LF newlines, saving any error. An empty chunk ends the file."""
+        """Re-encode a chunk with LF line ends. An empty chunk marks the end of the file.
+
+        A decoding error is saved, so that the text before it can be read first.
+        """
         self._taken += len(chunk)
         try:
             text = self._decoder.decode(chunk, final=not chunk)
@@ -356,7 +362,7 @@ def refuse_constant(literal: str) -> NoReturn:
 
 
 def parse_float(literal: str) -> float:
-    """Parse a JSON float, as an int if whole and within `EXACT`; raise if it overflows."""
+    """Parse a JSON float, giving an int if it is exactly one. Overflow raises UnreadableError."""
     number = float(literal)
     if isinf(number):
         raise UnreadableError(f"{literal[:SHOWN]} is too large a number")

@@ -42,7 +42,7 @@ def say(text: str, *, nl: bool = True) -> None:
 
 
 def flush_stdout() -> None:
-    """Flush standard output, as before slow work; record an OSError instead of raising it."""
+    """Flush standard output. A write error is saved, and reported when the command ends."""
     if sys.stdout is None or OutputFailure.error is not None:
         return
     try:
@@ -153,10 +153,7 @@ def write_file(path: Path, text: str, *, parents: bool = False) -> None:
 
 
 def make_folder(path: Path) -> Path:
-    """Create a folder if it is missing, and return it.
-
-    Raises CommandError if it is not writable.
-    """
+    """Create a folder if needed, and return it. Raises CommandError if it is not writable."""
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:

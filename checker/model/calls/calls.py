@@ -162,7 +162,7 @@ class Call:
         return self.split_result(front, self.answer(front, args, effects))
 
     def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
-        """Call the reference function; return its result, not split into frontend and reply."""
+        """Call the reference function, and return its raw result, which `split_result` takes."""
         known, given = {**self.later, **args} if self.later else args, {}
         for name, told in self._message_names:
             given[name] = known[told]

@@ -289,7 +289,7 @@ class Performed(NamedTuple):
 def perform_request(
     world: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
 ) -> Performed:
-    """Apply a request to the control plane or a store; `fault`, if any, overrides the answer."""
+    """Perform a frontend's command, append, read or policy lookup, with any injected fault."""
     match effect:
         case CommandEffect(command):
             if fault is None:
@@ -394,10 +394,7 @@ def with_plane(world: Backend, authority: View, command: Command, now: Millis | 
 def apply_outside_command(
     world: Backend, command: Command, now: Millis | None = None
 ) -> tuple[Backend, CommandReply]:
-    """Apply a third party's command to the control plane; return the new state and reply.
-
-    `BeginMigration` and `EndMigration` are sent to the vnode that owns their topic.
-    """
+    """Apply a third party's command to the control plane; return the new environment and reply."""
     if not isinstance(command, BeginMigration | EndMigration):
         send = partial(vnodes.command, now=now)
         authority, reply = decide_command(world.repairs, send, world.authority, command)
@@ -454,7 +451,7 @@ def append_to_log(
     *,
     is_forced: bool = False,
 ) -> tuple[Backend, ReplicateReply]:
-    """Append a batch, past a fence only if `is_forced`; return the environment and the reply."""
+    """Append a batch and return the new environment and reply. `is_forced` ignores a fence."""
     log = world.logs.get(segment_id) or Log(base)
     if is_forced:
         longer = store.append_past_latch(log, records)
@@ -478,7 +475,7 @@ def drop_segment(world: Backend, segment_id: SegmentId) -> Backend:
 
 
 def log_at(world: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-    """Return the log on `broker`; the primary's if none is named or copies are not tracked."""
+    """Return `broker`'s copy of a segment's log if copies are tracked, or else the primary's."""
     held = world.copies.get(segment_id)
     if held is None or broker is None:
         return world.logs.get(segment_id)
@@ -493,10 +490,9 @@ def append_to_replicas(
     records: tuple[Record, ...],
     reached: frozenset[Broker] | None,
 ) -> tuple[Backend, ReplicateReply]:
-    """Append a batch at the primary, and replicate it to the followers in `reached`.
+    """Append a batch at the primary, and acknowledge it if a majority of the replicas stores it.
 
-    If `reached` is None, the batch reaches all followers. It is acknowledged if a majority stores
-    it.
+    It is replicated to the followers in `reached`, or to all of them if that is None.
     """
     strange = sorted((reached or frozenset()) - set(replica_set))
     if strange:
@@ -523,7 +519,10 @@ def fence_replica(
 def change_replica(
     world: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
 ) -> Backend:
-    """Return the environment with a broker's copy cut to `records` records, or set to them."""
+    """Return the environment with one broker's copy of a segment truncated or overwritten.
+
+    `records` is the number of records to keep, or the new records.
+    """
     start = start_of(world, segment_id)
     held = copies_of(world, segment_id, (broker,), start)
     log = held.get(broker, Log(start))

@@ -105,7 +105,7 @@ class Recorder(_Base):
         return self.add("restart", {}, front, self.rules.restart(front, view))
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
-        """[RFR-29] Seed each range from its end offset, or as unrecovered; record each call."""
+        """[RFR-29] Recover a frontend's ranges from their end offsets, with one event for each."""
         for each in ends:
             (range_id, seq), end = each
             args: dict[str, object] = {"range": range_id, "min_seq": seq + 1}

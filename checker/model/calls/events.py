@@ -95,7 +95,7 @@ Make = Callable[[Call, Frontend, Arguments, Callbacks], Answered]
 def run_call(
     rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Make a call, by its function in `rules` if it has one; return the new frontend and reply."""
+    """Make a call as `rules` define it, and return the new frontend and the reply."""
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
     given = [args[name] for name in made.arguments if name in args]
@@ -126,7 +126,7 @@ def intercept_calls(rules: Rules, make: Make) -> Rules:
 
 
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Return `rules` that pass each call's `Event` to `listener`; the event names no frontend."""
+    """Return `rules` wrapped so that each call is reported to `listener` as an `Event`."""
 
     def run_unobserved(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks

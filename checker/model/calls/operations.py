@@ -102,7 +102,7 @@ def plan_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
 
 
 def in_range_order(reply: object) -> object:
-    """Return a produce's reply with its lists sorted by range; any other reply unchanged."""
+    """Sort the placements and batches of a produce's reply by range. Other replies pass through."""
     match reply:
         case Produced((_,)) | Planned((_,), (_,)):
             return reply
@@ -205,7 +205,7 @@ class Operation:
 
 
 def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operation:
-    """Return a call's `Operation`; a defect `other`, if given, replaces the call's function."""
+    """Build a call's `Operation`, which runs `other` instead of the reference if it is given."""
     views = [name for name, kind in call.arguments.items() if kind is View]
 
     def run_call(front: Frontend, args: Arguments, effects: Effects) -> Answered:

@@ -268,7 +268,7 @@ def read_frontend(term: Term, running: Frontend) -> Frontend:
 
 
 def read_view(term: Term, running: View, name: str) -> View:
-    """Decode a recorded control plane into a view; `running` gives the ring and omitted fields."""
+    """Decode a recorded control plane, taking what recordings omit from the view `running`."""
     return view_from_metadata(Metadata(**PLANE.decode(term, name)), running)
 
 
@@ -301,10 +301,7 @@ def keyspace_size_of(
     running: vocabulary.Range | None,
     topics: Map[TopicName, vocabulary.Topic],
 ) -> int:
-    """Return the keyspace size of a recorded range, which recordings omit.
-
-    It comes from `running`, the same range in the replay, or else from the range's topic.
-    """
+    """Return a range's keyspace size, from the replay's own range `running` or from its topic."""
     if running is not None:
         return running.keyspace_size
     if one.topic not in topics:

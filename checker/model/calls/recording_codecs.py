@@ -114,7 +114,7 @@ KEPT = 20_000
 
 @cache
 def codec_for(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """Return a type's recording codec; if the type is in `DEFINED`, add its schema to `NOUNS`."""
+    """Return a type's codec for recordings, and register a named type's schema in `NOUNS`."""
     codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind not in DEFINED:
         return codec
@@ -260,7 +260,7 @@ def _fixed_list_codec(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any
 
 
 def _pairs_codec(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
-    """Return the codec of a map as a sorted list of pairs; of repeated keys, the last wins."""
+    """Return the codec of a map that is written as a sorted list of `[key, value]` pairs."""
 
     def decode(term: Term, name: str) -> object:
         pairs = [items(pair, name, 2) for pair in items(term, name)]
@@ -373,7 +373,7 @@ MOVES = (commands.ExtractTopic, commands.InsertTopic)
 
 
 def _command_codec() -> Codec[Command]:
-    """Return the codec of commands as [tag, *arguments]. A topic's move cannot be decoded."""
+    """Return the codec of commands. Those that move a topic can be encoded, but not decoded."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
     parts = {tag: field_codecs(kind, *field_names(kind)) for tag, kind in shown.items()}
     tags = {kind: tag for tag, kind in shown.items()}

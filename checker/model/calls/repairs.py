@@ -251,7 +251,7 @@ def decide_command(
 
 
 def add_repairs(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
-    """Return the rules with exactly the named repairs added; dependencies are not added."""
+    """Return the rules with the named repairs added, but not the repairs that these depend on."""
     for repair in REPAIRS.values():
         if repair.name in names and repair.name not in rules.repairs:
             rules = with_changes(rules, repair.changes)
@@ -274,7 +274,7 @@ def repairs_in_header(header: Mapping[str, Term]) -> frozenset[str]:
 
 
 def with_dependencies(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the named repairs and all they need, in order; raise DataFileError if unknown."""
+    """Return the named repairs and all that they need. An unknown name raises DataFileError."""
     found, left = set[str](), list(names)
     while left:
         name = left.pop()

@@ -166,7 +166,7 @@ def cached_reader(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value
 
 
 def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
-    """Return the codec of the integer type `make`; from 2^53 on, it writes a `#bigint` object."""
+    """Return the codec of an integer type, which writes large values as `#bigint` objects."""
 
     def encode(value: Value) -> Term:
         number = cast("int", value)
@@ -295,7 +295,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
 
 
 def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
-    """Return the codec of `{"#map": [[key, value], ...]}`, written sorted, read in any order."""
+    """Return the codec of a map that is written as `{"#map": [[key, value], ...]}`."""
     encode_key, decode_key = keys.encode, keys.decode
     encode_value, decode_value = values.encode, values.decode
 
@@ -345,7 +345,7 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
 
 
 def record_of(make: Callable[..., Value], **codecs: Codec[Any]) -> Codec[Value]:
-    """Return the codec of an object with exactly these fields; `make(**fields)` builds it."""
+    """Return the codec of a JSON object whose fields are the keyword arguments of `make`."""
     read = fields_reader(codecs, make)
     return Codec(fields_writer(codecs, "it.{}"), read, record_schema(codecs))
 

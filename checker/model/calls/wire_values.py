@@ -118,7 +118,7 @@ def without_deleted_ids(found: Metadata) -> Metadata:
 
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """Return a type's conformance message codec; a named type's schema is added to `BOOK`."""
+    """Return a type's codec for messages, and register a named type's schema in `BOOK`."""
     codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind in NAMES:
         return cached_by_identity(named_codec(NAMES[kind], codec, BOOK))
@@ -189,7 +189,7 @@ def _extended_codec(kind: type, subclass: type) -> Codec[Any]:
 
 
 def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
-    """Return the codec of a union with a refusal or with None; raise TypeError for any other."""
+    """Return the codec of a union, which must have a refusal or None among its alternatives."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = whole_value_case(

@@ -158,10 +158,7 @@ def clause_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
 
 
 def reply_clause(call: CallLine, difference: Divergence) -> str:
-    """Return the id of the clause that a call's wrong reply most likely violates.
-
-    For `read_consume`, the clause depends on what differs: the records, the cursor or the skips.
-    """
+    """Return the id of the clause that a call's wrong reply most likely violates."""
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
         return "RDG-16" if isinstance(waiting, list) and call.args["range"] in waiting else "RDG-41"

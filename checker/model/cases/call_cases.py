@@ -93,10 +93,7 @@ def effect_differences(expected: list[Term], there: list[Term]) -> Iterator[Dive
 def store_differences(
     before: Mapping[SegmentId, Log], after: Mapping[SegmentId, Log]
 ) -> Iterator[Divergence]:
-    """Yield each difference between the stores' logs before and after a step.
-
-    Records that a log kept unchanged are skipped without being encoded.
-    """
+    """Yield each difference between the stores' logs before and after a step."""
     for segment_id in (*sorted(before), *sorted(set(after) - set(before))):
         old, new = before.get(segment_id), after.get(segment_id)
         if old is new:
@@ -213,7 +210,7 @@ class SavedMessages:
             running.world, end, size = fence_replica(
                 running.world, segment_id, body.primary, body.start_offset
             )
-            made = self.caller.outside_call(message.frontend, "store_fence", args, Latch(end, size))
+            made = self.caller.as_made_call(message.frontend, "store_fence", args, Latch(end, size))
             return replace(made, args={**args, "broker": body.primary})
         if any(each.kind != "replicate" for each in faults):
             raise MalformedError("a step that delivers a batch accepts only answers.replicate")
@@ -226,10 +223,10 @@ class SavedMessages:
         )
         running.world = settled.world
         self.caller.unrecorded = "a batch is answered otherwise than its one log would answer"
-        return self.caller.outside_call(message.frontend, "store_append", args, settled.answer)
+        return self.caller.as_made_call(message.frontend, "store_append", args, settled.answer)
 
     def deliver_answer(self, message: SavedMessage, step: MessageStep) -> MadeCall | None:
-        """Give the store's answer to the sender and return that call; None if the store failed."""
+        """Give a store's answer to the sender, and return the call that handles it, if any."""
         body, faults = message.body, decode_answers(step.answers)
         names: dict[str, Any] = {"range": body.range_id, "segment": body.segment_id}
         match message.answer:
@@ -293,7 +290,7 @@ class CallCaseRun:
         return CaseResult(self.case, *found, summarize_writes(self.caller.machine, self.writes))
 
     def run_and_check(self, number: int, step: AnyStep) -> MadeCall | None:
-        """Run step `number`, record its changes, mismatches and violations; return its call."""
+        """Run a step, record what it changes and which checks fail, and return any call made."""
         shown, logs = self.encoded_state(has_store=False), self.caller.machine.world.logs
         try:
             self.judge.begin_step(self.caller_of(step))
@@ -330,7 +327,10 @@ class CallCaseRun:
                 return self.caller.called[-1].frontend if self.caller.called else ""
 
     def calls(self) -> list[MadeCall]:
-        """Run all steps unchecked and return their calls; a `ReplicaStep` raises StepError."""
+        """Run all steps without checking the results, and return the calls that they make.
+
+        Raises StepError for a step that is invalid or changes a single replica.
+        """
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, case_types.ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
@@ -342,7 +342,7 @@ class CallCaseRun:
         return self.caller.called
 
     def run_step(self, step: AnyStep) -> MadeCall | None:
-        """Run one step and return its call, or None; save the call if the step has `keep`."""
+        """Run a step and return its call, if any. Later steps can refer to it by its `keep`."""
         match step:
             case MessageStep():
                 made = self.messages.run_step(step)
@@ -381,7 +381,7 @@ class CallCaseRun:
             left = form.decode(holds, "holds")
             running.world = change_replica(running.world, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
-        return self.caller.outside_call(
+        return self.caller.as_made_call(
             step.replica, "replica", {"segment": segment_id}, reply, terms
         )
 
@@ -410,7 +410,7 @@ class CallCaseRun:
         return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
 
     def encoded_state(self, *, has_store: bool = True) -> dict[str, Term]:
-        """Return the encoded frontends, control plane and, if `has_store`, store, by name."""
+        """Return the cluster's state as JSON, under each frontend's name, `plane` and `store`."""
         machine = self.caller.machine
         by_name = sorted(machine.frontends.items())
         fronts: dict[str, Term] = {
@@ -449,10 +449,7 @@ class CallCaseRun:
             self.departures.append(mismatch)
 
     def check_error_name(self, expected: Term, made: MadeCall) -> None:
-        """Raise MalformedError if a step expects an error with an unknown name.
-
-        The name must be one that the reference returns, or that the case injects.
-        """
+        """Raise MalformedError if a step expects an error that is neither known nor injected."""
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
                 injected = (each for step in self.case.steps for each in injected_errors(step))

@@ -184,7 +184,7 @@ def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
 
 
 def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
-    """Parse the `[breaks]` table of a case with `steps` steps: which invariant breaks, and when."""
+    """Parse the `[breaks]` table, which says what invariant a case breaks at which step."""
     reject_unknown_keys(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
     if at == 0:
@@ -300,7 +300,7 @@ def parse_frontend_call(term: dict[str, terms.Term]) -> case_types.CallStep:
 
 
 def with_default_keys(name: str, term: terms.Term) -> terms.Term:
-    """Return an argument, adding `key: None` to each record in `records` that has no key."""
+    """If the argument `name` is `records`, fill in None for each key that a record omits."""
     if name != "records" or not isinstance(term, list):
         return term
     return [{"key": None, **each} if isinstance(each, dict) else each for each in term]

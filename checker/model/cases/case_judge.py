@@ -169,7 +169,7 @@ class CaseJudge:
         )
 
     def _replica_event(self, made: MadeCall) -> OuterEvent:
-        """Return the event for a step that changes one replica; remember a fenced copy's end."""
+        """Return the event for a step that changes a replica, and note its end if it is fenced."""
         segment_id, broker = made.args["segment"], Broker(made.frontend)
         args = {"segment": segment_id, "broker": broker}
         if not isinstance(made.reply, Latch):

@@ -117,7 +117,7 @@ class Deviations:
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
 
     def stale_entries(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
-        """Yield (name, message) for each deviation not in `seen` and not observed elsewhere.
+        """Yield a name and a message for each listed deviation that nothing shows any longer.
 
         Yields nothing unless all recordings that the table was derived from were replayed.
         """

@@ -95,7 +95,7 @@ class Testbed:
         return self.frontends[name]
 
     def options(self, name: str) -> Options:
-        """Return the options of a frontend's `open`, even a failed one, or raise MalformedError."""
+        """Return the options that a frontend's `open` call was given, even if it refused them."""
         if name not in self.opened:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.opened[name][0]
@@ -107,7 +107,7 @@ class Testbed:
         return self.snapshots[name]
 
     def encoded_state(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
-        """Return frontend `name`, the control plane and the store (if `has_store`), encoded."""
+        """Encode frontend `name`, the control plane and, if `has_store`, the store as JSON."""
         front = self.frontends.get(name)
         state = None if front is None else STATE.encode(front)
         plane = PLANE.encode(self.world.authority)
@@ -231,7 +231,7 @@ def parse_open_options(
     placement_policy: str | None = None,
     journal: bool | None = None,
 ) -> tuple[Options, bool]:
-    """Return a frontend's options and journal flag. `brokers` counts as empty if not a list.
+    """Convert the arguments of `open` to a frontend's options and whether it keeps a journal.
 
     [PLC-13] Any placement policy other than `soft` counts as `hard`.
     """
@@ -494,7 +494,7 @@ class CaseCaller:
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
     ) -> MadeCall:
-        """Make, record and return one call; raise MalformedError if `terms` are bad arguments."""
+        """Make a call with JSON arguments, record it and return it. Raises MalformedError."""
         given, entry = dict(terms), CALLS[name]
         entry.check_args({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
@@ -526,7 +526,7 @@ class CaseCaller:
         """Encode the arguments, and make one call with them."""
         return self.call(frontend, name, encode_args(name, args), faults)
 
-    def outside_call(
+    def as_made_call(
         self,
         frontend: str,
         call: str,
@@ -534,7 +534,7 @@ class CaseCaller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> MadeCall:
-        """Return a `MadeCall` for an action that bypassed `self.call`, without recording it."""
+        """Describe an action that was done directly on a store as a call, without recording it."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)

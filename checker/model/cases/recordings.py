@@ -281,7 +281,7 @@ def injected_answers(call: CallLine) -> dict[str, Term]:
 
 
 def _fault_answers(fault: Term) -> Term:
-    """Convert a recorded fault to a case's answer; with `at`, list that many `ok`s before it."""
+    """Convert a recorded fault to the answer, or list of answers, that injects it in a case."""
     if not isinstance(fault, dict):
         return {"error": fault}
     answer: dict[str, Term] = {key: fault[key] for key in ("error", "reply", "tag") if key in fault}

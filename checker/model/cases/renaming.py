@@ -41,7 +41,7 @@ def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Rec
 
 @lru_cache(maxsize=1024)
 def _find_key_at_position(position: int, length: int, keyspace_size: int) -> bytes | None:
-    """Return a key of this length that hashes to `position`; None after `MOST_TRIES` failures."""
+    """Search for a key of this length that hashes to `position`; return None if none is found."""
     keys = ("".join(each).encode() for each in islice(product(ALPHABET, repeat=length), MOST_TRIES))
     keys_there = (each for each in keys if hashing.position_of(each, keyspace_size) == position)
     return next(keys_there, None)
@@ -71,7 +71,10 @@ def real_broker_names(
 
 @lru_cache(maxsize=1024)
 def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
-    """Find a name ranked in the given band (of `count`) for each segment; else return `broker`."""
+    """Search for a broker name that the real hash ranks as wanted, or fall back to `broker`.
+
+    All ranks are divided into `count` equal bands, and `bands` gives each segment's wanted band.
+    """
     rank = hashing.rank_of.__wrapped__
     for number in range(MOST_TRIES):
         name = Broker(f"{broker}-{number}")
@@ -83,7 +86,7 @@ def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], c
 def make_renamer(
     options: Options, keyspace_size: int, names: Mapping[str, str]
 ) -> Callable[[Any], Any]:
-    """Return a function that renames a value's brokers, and fits record keys to the real hash."""
+    """Return a function that gives a value the broker names and keys that fit the real hash."""
     known: dict[int, tuple[object, object]] = {}
 
     def rename(value: Any) -> Any:  # noqa: ANN401 # any value

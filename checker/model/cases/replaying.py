@@ -66,10 +66,7 @@ class LastSeen:
             raise MalformedError("store is missing in the first call")
 
     def matches_recording(self, authority: Term, store: Term) -> bool:
-        """Return whether the control plane and store equal the recorded ones; cache a match.
-
-        Objects that have already matched are not compared again.
-        """
+        """Return whether the control plane and store equal the recorded ones. Caches a match."""
         if authority is self.agreed[0] and store is self.agreed[1]:
             return True
         if authority != self.authority or store != self.store:
@@ -185,7 +182,10 @@ class RecordedEnvironment(Environment):
         self._call = call
 
     def answer_for_caller(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
-        """Note differences from the recording; return its answer if requests match, else ours."""
+        """Compare a request with the recording, note any differences, and choose its answer.
+
+        The caller gets the recorded answer if the requests are equal, and otherwise `answer`.
+        """
         at, recorded = len(self.exchanges), self._call.effects
         path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
         reply = answer.reply if isinstance(answer, CommandAnswer) else answer
@@ -447,7 +447,7 @@ def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> N
 
 
 def replay_file(path: Path, tally: Totals) -> None:
-    """Replay one recording into `tally`; an unreadable file or line goes to `tally.malformed`."""
+    """Replay the recording in a file, and add its results or its read errors to `tally`."""
     tally.files += 1
     trace = Recording(path)
     try:

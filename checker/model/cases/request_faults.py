@@ -56,7 +56,7 @@ def recorded_faults(args: Mapping[str, terms.Term]) -> Faults:
 
 
 def _decode_fault(kind: Kind, term: terms.Term) -> Injected:
-    """Decode a recorded fault: an error string, or an object with a request and its answer."""
+    """Decode one fault of a recording, which is an error's name or an object with details."""
     name = f"args.fault.{kind}"
     found: dict[str, terms.Term] = {"error": term} if isinstance(term, str) else fields(term, name)
     unknown_ones = found.keys() - {*RECORDED, *WHEN}

@@ -137,7 +137,7 @@ def fits_scope(one: str, other: str) -> bool:
 
 
 def require_fit(name: str, own: str, scope: str) -> None:
-    """Raise MalformedError unless the defect or finding `name`, made for `own`, fits `scope`."""
+    """Raise MalformedError if a defect or finding of the scope `own` cannot be used in `scope`."""
     if not fits_scope(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
@@ -164,9 +164,7 @@ def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) ->
 
 
 def check_names(case: case_types.ScopeCase, model: Model) -> None:
-    """Raise MalformedError for an unknown step or invariant, or a `loop` without a liveness
-    goal.
-    """
+    """Raise MalformedError if a case names a step, invariant or goal that the model lacks."""
     steps = [step.name for step in model.steps]
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
@@ -249,9 +247,9 @@ class ScopeRun:
     def choose_outcome(
         self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]
     ) -> Outcome | None:
-        """Return the case's outcome. Raises StepError if it is disabled, ambiguous or misspelt.
+        """Return the outcome that the case names for a step, or record a mismatch and return None.
 
-        If the step cannot have that outcome, record a mismatch and return None.
+        Raises StepError if the step cannot be taken, or if its outcome is ambiguous or misspelt.
         """
         if not outcomes:
             can = possible_steps_text([repr(name) for name in self.enabled_steps()])

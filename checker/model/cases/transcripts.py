@@ -117,7 +117,7 @@ class Transcript:
         return None if made is None else made.reply
 
     def _add_call(self, name: str, call: str, args: Mapping[str, Any]) -> None:
-        """Add a step in which the frontend `name` makes a call; an empty name means the first."""
+        """Add a step in which frontend `name`, or by default the first frontend, makes a call."""
         self._add_step(CallStep(name or self._anybody, call, _encode_args(call, args)))
 
     def _add_open_call(self, name: str, front: Frontend) -> None:

@@ -62,11 +62,7 @@ def diff_objects(
 
 
 def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
-    """Yield the differences between two lists.
-
-    If the lists encode maps as `[key, value]` pairs, items are matched by key, and otherwise by
-    index.
-    """
+    """Yield the differences between two lists, by key if they encode maps and else by index."""
     if path.rpartition(".")[2] in KEYED:
         ours, theirs = rows_as_dict(expected), rows_as_dict(observed)
         if ours is not None and theirs is not None:

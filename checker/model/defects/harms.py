@@ -53,7 +53,7 @@ def witness_defects(law: str) -> Iterator[Defect]:
 
 
 def find_harm(defect: Defect) -> tuple[str, Trace] | None:
-    """Return the first scope where a defect harms users, with the shortest trace; or None."""
+    """Search for a scope in which a defect harms users; return it with a trace, or None."""
     for scope in dict.fromkeys(_candidate_scopes(defect)):
         report = search(judged_by(defect.put_into(scope), HARMS))
         if report.stopped_by is not None:

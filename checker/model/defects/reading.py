@@ -89,11 +89,13 @@ def hole_wedges(
     """[RDG-4] A page finds no records after a gap between two segments."""
     at, narrow = start_position(cursor), front
     for place, source in enumerate(sources_of(front, range_id)):
-        narrow = view_up_to_gap(narrow, source, at.offset if place == at.source else Offset(0))
+        narrow = with_view_cut_at_gap(
+            narrow, source, at.offset if place == at.source else Offset(0)
+        )
     return original(narrow, range_id, cursor, *given)
 
 
-def view_up_to_gap(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
+def with_view_cut_at_gap(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
     """Return a copy of the frontend whose view of a range ends at the first gap after `offset`."""
     kept: set[SegmentId] = set()
     at = offset

@@ -111,7 +111,7 @@ def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[
 
 
 def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1") -> Model:
-    """Return the model with a second coordinator, on frontend `second`, and no step invariants."""
+    """Return the model with a second coordinator added and its step invariants removed."""
     moved = {"coordinator": "coordinator 2", first: second}
 
     def rename_variables(names: tuple[str, ...]) -> tuple[str, ...]:

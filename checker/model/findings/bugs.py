@@ -46,7 +46,7 @@ def reachable_findings(hole: Hole) -> list[Status]:
 
 
 def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
-    """Build a `Bug` from its entry in `bugs.toml`; a hole of that name supplies missing fields."""
+    """Build a `Bug` from its entry in `bugs.toml` and from the hole of the same name, if any."""
     if (hole := _HOLES.get(name)) is None:
         return Bug(name, **entry)
     repairs = tuple(dict.fromkeys(it for each in reachable_findings(hole) for it in each.repairs))

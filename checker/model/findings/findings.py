@@ -140,7 +140,7 @@ class Finding:
 def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """Build a scope's model with replaced rules and bounds, `law` added, and no goals."""
+    """Build a variant of a scope's model that also checks the invariant `law`, and has no goals."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
@@ -240,7 +240,7 @@ def closing(finding: Finding) -> Model:
 
 
 def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
-    """Search a scope with a remedy and compare with `findings.toml`; None if a limit is reached."""
+    """Check that a remedy does what `findings.toml` says. Returns None if a search stops early."""
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
@@ -264,10 +264,7 @@ def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
 
 
 def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator[str]:
-    """Yield a sentence for each unexpected result of searching a scope with a finding's remedy.
-
-    The expected results are those that `findings.toml` records for the remedy.
-    """
+    """Yield a sentence for each result of a remedy's search that contradicts `findings.toml`."""
     for law in broken_law_names(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
         if law == finding.law:

@@ -65,7 +65,7 @@ def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> A
 def heal_caching_only_successes(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """[HEA-2, HEA-5] Apply a heal; a failed command changes only the view and the journal."""
+    """[HEA-2, HEA-5] Apply a heal in which failed commands change only the view and the journal."""
     answer: CommandReply = Ok()
     for command in commands:
         healed, reply = original(front, (command,), tell)
@@ -242,9 +242,9 @@ def read_whole_pages(
 
 
 def expired_prefixes(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, RangeId, Offset]]:
-    """Yield each ancestor whose listed start is above 0 and not below the frontend's counter.
+    """Yield the index, id and first listed offset of each ancestor whose first records expired.
 
-    An item holds the ancestor's index among the sources, its id, and its earliest listed start.
+    An ancestor is left out if the frontend's offset counter is above that offset.
     """
     view = metadata_of(front.view, range_id.topic)
     block = view.ranges.get(range_id)

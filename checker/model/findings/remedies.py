@@ -221,7 +221,7 @@ def refusal_seals_the_view(original: Moving, front: Frontend, *given: object) ->
 def refused_produce_seals_the_view(
     original: Callable[..., Called], front: Frontend, *given: object
 ) -> Called:
-    """[RFR-30] Run a produce; if it drops a cached head, mark it as sealed in the view."""
+    """[RFR-30] Run a produce, and mark each cached head that it drops as sealed in the view."""
     after, reply = original(front, *given)
     return with_dropped_heads_sealed(front, after), reply
 
@@ -260,7 +260,7 @@ def seated_recovery(
 def ageless_heads_skipped(
     original: Moving, front: Frontend, segments: Iterable[tuple[SegmentId, Segment]]
 ) -> Frontend:
-    """[HEA-24] Roll by age only segments whose opening time is in the view; a refresh brings it."""
+    """[HEA-24] Request rolls by age only for segments whose opening time is already known."""
     return original(front, [each for each in segments if each[1].opened_at is not None])
 
 
@@ -422,7 +422,7 @@ def as_listed_there(_: object, _front: Frontend, newest: View) -> Metadata:
 
 
 def is_shut(_: object, replica_set: tuple[Broker, ...], held: Map[Broker, Log]) -> bool:
-    """[HEA-14] Return whether any follower is fenced; this remedy then starts a failover."""
+    """[HEA-14] Return whether a follower is fenced, which this remedy answers with a failover."""
     return any(each in held and held[each].fenced for each in replica_set[1:])
 
 

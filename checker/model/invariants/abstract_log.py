@@ -83,7 +83,7 @@ def grows(old: Entry, new: Entry) -> Formula:
 
 
 def expires(log: Listing, old: Entry, new: Entry, is_covered: Formula) -> Formula:
-    """A sealed segment whose removal was requested is emptied or, unless the last, unlisted."""
+    """A sealed segment is emptied or removed on request. A range's last segment stays listed."""
     is_emptied = all_of(new.is_sealed, equal(new.start, old.end), equal(new.end, old.end))
     is_last = _all_listed(log, old.range_seq, lambda it: ascending(it.seq, old.seq))
     return all_of(

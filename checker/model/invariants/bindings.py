@@ -90,7 +90,7 @@ def bindings_of(invariant: Judgement) -> tuple[Binding, ...]:
 
 
 def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
-    """Yield an invariant's binding for each kind of check; None where an argument is lacking."""
+    """Yield a binding for each way to check an invariant, or None if that way lacks an argument."""
     instead, words = EXCEPTIONS.get(invariant.__name__, Overrides()), events_of(invariant)
     keys = tuple(instead.values.get(each, each) for each in _parameter_keys(invariant))
     triggers = [TRIGGERS[each] for each in words if each in TRIGGERS]
@@ -124,7 +124,7 @@ def _narrow_trigger(trigger: Trigger, only: Test) -> Trigger:
 
 
 def _parameter_keys(invariant: Judgement) -> Iterator[str]:
-    """Yield each parameter's key in the `table` module: `name: Type` if listed, else `name`."""
+    """Yield the key under which the `table` module supplies each parameter of an invariant."""
     given = {key for table in SUBJECTS.values() for each in table.values() for key in each.gives}
     for name, kind in get_type_hints(invariant).items():
         typed = f"{name}: {TYPES.get(kind)}"
@@ -139,7 +139,7 @@ def _make_binding(
     each: Each | None,
     triggers: tuple[Trigger, ...] = (),
 ) -> Binding | None:
-    """Return a `Binding`; None if `each` is None, or an argument in `keys` cannot be supplied."""
+    """Bind an invariant to its items and arguments, or return None if any cannot be supplied."""
     computed = [key for key in keys if each is None or key not in each.gives]
     if each is None or not all(key in VALUES for key in computed):
         return None

@@ -174,7 +174,7 @@ def _state_predicate(
     test: Test,
     of_all: bool,
 ) -> Judgement:
-    """Return a state predicate: any item of `select` passes `test`, or all do if `of_all`."""
+    """Return a predicate that says whether any (or all) of a state's selected items pass `test`."""
     together, state = all if of_all else any, source.state
 
     def predicate(*values: Hashable) -> bool:
@@ -185,7 +185,7 @@ def _state_predicate(
 
 
 def _step_predicate(source: ModelView, select: Selection, test: Test, of_all: bool) -> Judgement:
-    """Return a step predicate: any item of `select` passes `test`, or all do if `of_all`."""
+    """Return a predicate that says whether any (or all) of a step's selected items pass `test`."""
     together = all if of_all else any
 
     def predicate(step: Step, before: Parts, after: Parts) -> bool:

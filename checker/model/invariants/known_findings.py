@@ -203,10 +203,10 @@ def explain_reused_ids(it: Subject) -> Found:
 
 
 def explain_second_seal(it: Subject) -> Found:
-    """Return F5 for a refused registration, or F8 for a wrong state after a second seal.
+    """Return the finding, if any, that explains a frontend's wrong state after a second seal.
 
-    In that state its offset counter is at the end that the first seal recorded, but its view has
-    the end that its own fence returned.
+    F5 follows a refused registration. In F8, the offset counter is at the end that the first seal
+    recorded, but the view has the end that the frontend's own fence returned.
     """
     front, recorded = it.event.after, _sealed_end_in(it.before.plane, it.segment_id)
     if it.after.marks is not None and not it.after.is_raft:
@@ -303,7 +303,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 
 def explain_dropped_commit(it: Subject) -> Found:
-    """Return finding F79 if the topic is migrating, F78 if the view lacks the range, else None."""
+    """Return the finding, if any, that explains why a committed position was dropped."""
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"
@@ -311,7 +311,7 @@ def explain_dropped_commit(it: Subject) -> Found:
 
 
 def explain_short_page(it: Subject) -> Found:
-    """Return why a page ends early: F14 at an expired copy, F42 at an old counter, else None."""
+    """Return the finding, if any, that explains why a consumer's page ended early."""
     empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
     if any(each.asked[1] in it.before.gone for each in empty):
         return "F14"

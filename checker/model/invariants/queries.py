@@ -139,7 +139,7 @@ class Queries:
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return a segment's copies, using the primary's for the majority too; None if none."""
+        """Return a segment's copies or None, assuming that the majority equals the primary."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 
@@ -280,7 +280,7 @@ class Queries:
                 )
 
     def records_in(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
-        """Return the records of `source` stored in a frontend's listed segments, to each edge.
+        """Return the stored records of the segments that a frontend's view lists for `source`.
 
         `source` is the range itself or one of its ancestors. Raises NoValueError if a store has
         lost one of the segments.
@@ -301,7 +301,7 @@ class Queries:
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
     def _visible_logs(self, listing: Listing) -> Iterator[tuple[Log, int]]:
-        """Yield each listed segment's log, and its number of records before any sealed end."""
+        """Yield each listed segment's log, and how many of its records consumers can see."""
         for segment_id, segment in listing:
             log, edge = self.log(segment_id), edge_of(segment)
             if log is not None:
@@ -310,7 +310,7 @@ class Queries:
     def _belongs_to_range(
         self, front: Frontend, range_id: RangeId, source: RangeId, record: Record
     ) -> bool:
-        """Return whether a record of `source`, the range or an ancestor, belongs to the range."""
+        """Return whether a record stored in `source` is one that consumers of `range_id` get."""
         block = None if source == range_id else range_entry(front.view, range_id)
         if block is None:
             return True

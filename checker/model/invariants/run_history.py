@@ -61,7 +61,7 @@ class Instant(NamedTuple):
     """For each segment whose replicas the run does not show separately, its one log."""
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-        """Return a broker's copy; by default the primary's, or the longest if none is listed."""
+        """Return a broker's copy of a segment, by default the primary's, or None if it has none."""
         held = self.copies.get(segment_id)
         if held is not None and broker is None:
             segment = metadata_of(self.plane, segment_id.range_id.topic).segments.get(segment_id)
@@ -209,7 +209,7 @@ class RunLog:
                 self.marks.viewed[event.frontend] = event.call
 
     def _begin_topic(self, topic: TopicName) -> None:
-        """Start a new history for a created topic; of an earlier one, keep only the stored logs."""
+        """Reset the history of a newly created topic, except for its counts of stored records."""
         if topic in self.created:
             self.marks.made_again.add(topic)
         self.created.add(topic)
@@ -217,7 +217,7 @@ class RunLog:
         self.gone = {each for each in self.gone if each.range_id.topic != topic}
         self.spares = {k: v for k, v in self.spares.items() if k.range_id.topic != topic}
 
-    def record_listing(self, range_id: RangeId, before: View, after: View) -> None:
+    def record_segment_changes(self, range_id: RangeId, before: View, after: View) -> None:
         """Record a range's segments that were removed or got other replicas between two views."""
         now, topic = dict(listing_in(after, range_id)), self.topic_of(range_id)
         for segment_id, old in listing_in(before, range_id):
@@ -244,7 +244,7 @@ class RunLog:
         topic.delivered[range_id] = {it: None for it in delivered if it.segment_id != segment_id}
 
     def record_traffic(self, event: AnyEvent, made_up: Collection[int]) -> None:
-        """Record what an event sent, acknowledged and delivered; `made_up` indexes fake answers."""
+        """Add the records that an event sent, acknowledged or delivered to the run's history."""
         self.count += 1
         self._note_sent(event)
         self.latest = [*map(self._with_event_numbers, self._take_acknowledged(event, made_up))]
@@ -267,7 +267,7 @@ class RunLog:
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)
 
     def _note_sent(self, event: AnyEvent) -> None:
-        """Count the records of a produce or append as sent; track planned and stored batches."""
+        """Remember the records that a produce or append sends, to match later acknowledgements."""
         args, reply = event.args, event.reply
         if event.call in {"produce", "produce_plan"}:
             topic = args["topic"]
@@ -309,7 +309,7 @@ class RunLog:
                 yield AckedBatch(_as_acked(segment_id, last, planned.pop(0)), is_stored=False)
 
     def _note_consumed(self, event: AnyEvent) -> None:
-        """Record what stores returned to a read as delivered, and the cursor of its page."""
+        """Remember the records that a read delivered, and the cursor that it gave the consumer."""
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
             if isinstance(answer, replies.Records):
                 found = [Delivered(segment_id, each) for each in answer.records]

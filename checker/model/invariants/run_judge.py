@@ -136,7 +136,7 @@ def _invariants_due(
 
 
 def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
-    """Return a sort key: state checks first, then those needing no replicas, then `TOLD` order."""
+    """Return the key that sets the order in which invariants are checked and reported."""
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
     return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
 

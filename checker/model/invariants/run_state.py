@@ -99,7 +99,7 @@ class RunState(Queries):
             self.replaced = (*topics_in(old), *topics_in(new)) if is_moved else ()
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
-                history.record_listing(range_id, old, new)
+                history.record_segment_changes(range_id, old, new)
                 if range_entry(old, range_id) is None and history.topic_of(range_id).batches.get(
                     range_id
                 ):
@@ -363,7 +363,7 @@ def _changed_keys(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[
 
 
 def _visible_records(now: Instant, segment_id: SegmentId) -> tuple[Record, ...]:
-    """Return the primary's records below a segment's sealed end; empty if it is not listed."""
+    """Return the records of a segment that consumers can see, which end at its seal, if any."""
     segment = metadata_of(now.plane, segment_id.range_id.topic).segments.get(segment_id)
     log = None if segment is None else now.log(segment_id)
     if segment is None or log is None:

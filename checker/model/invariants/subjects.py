@@ -118,7 +118,7 @@ def is_unanswered(reply: object) -> bool:
 
 
 def event_kind(event: AnyEvent) -> str:
-    """Return an event's call name, plus `UNANSWERED` if a command or a plan got no answer."""
+    """Return an event's call name, with the suffix `UNANSWERED` if its command got no answer."""
     if not isinstance(event, Event):
         is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
         return event.call + UNANSWERED if is_lost else event.call
@@ -337,8 +337,8 @@ def step_as_subject(step: StepEvents) -> Iterable[Subject]:
     return (Subject(step),)
 
 
-def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
-    """Yield each topic not deleted or moved, even if unchanged, with its old and new ranges."""
+def each_remaining_topic(step: StepEvents) -> Iterator[Subject]:
+    """Yield each topic's ranges before and after a step, except for deleted or moved topics."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
@@ -422,7 +422,7 @@ def _store_reader(
 
 
 def ask_for_records(step: StepEvents) -> Iterator[Subject]:
-    """Read each range at every offset up to the frontend's counter; yield each result to check."""
+    """Read each range at every known offset, and yield each reply as an item to check."""
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()

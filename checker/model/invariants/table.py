@@ -241,7 +241,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
             subjects.each_changed_copy, ("copies",), ("before: Copy", "after: Copy")
         ),
         "before: Blocks": Each(
-            subjects.each_changed_topic, ("control",), ("before: Blocks", "after: Blocks")
+            subjects.each_remaining_topic, ("control",), ("before: Blocks", "after: Blocks")
         ),
         "before: Listing": Each(subjects.each_range, ("control",)),
         "before: Catalog": Each(subjects.step_as_subject, ("control",)),
@@ -340,7 +340,7 @@ def _commands_and_reply(it: Subject) -> Asked:
 
 
 def _listing_as_read(it: Subject) -> Listing:
-    """Return the range's segments as a refresh read them; raise NoValueError if they are unread."""
+    """Return the segments that a refresh read for the range, or raise NoValueError if it failed."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NoValueError
@@ -399,9 +399,9 @@ def _readable_state(it: Subject) -> Seen:
 
 
 def _stored_records(it: Subject) -> object:
-    """Return a read's stored records; raise NoValueError for a failed, bad or ambiguous read.
+    """Return the stored records against which the reply to a read is checked.
 
-    If the call reads the range's history, the records of its ancestors are included.
+    Raises NoValueError if the read failed, was invalid, or cannot be judged with certainty.
     """
     args, front = it.event.args, it.event.before
     is_known = range_entry(front.view, it.range_id) is not None
@@ -620,7 +620,7 @@ def _is_fresh_primary_answer(it: Subject) -> bool:
 
 
 def _has_read_no_migration(it: Subject) -> bool:
-    """Return whether a refresh read no migrating topic; such a topic accepts no command."""
+    """Return whether no topic was migrating in the control plane state that a refresh read."""
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
 

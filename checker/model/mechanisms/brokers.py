@@ -154,7 +154,10 @@ class _BrokerAppend:
     def _append_outcomes(
         self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
     ) -> Outcomes:
-        """List an append's outcomes if its primary is up; `is_short` omits some live follower."""
+        """Return the possible outcomes of a batch's arrival, or none if its primary is down.
+
+        If `is_short`, at least one live follower misses the batch. Otherwise all of them get it.
+        """
         logs, ups = halves_by_broker(self.world.brokers, parts)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
@@ -262,7 +265,7 @@ class _BrokerFence:
 
 
 def read_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield a step per segment in which a consumer reads it; none if the scope has no reads."""
+    """Yield the steps in which the consumer reads each segment, if the scope has reads."""
     for seq in range(world.segments if world.reads else 0):
         copies = (copy_name(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)

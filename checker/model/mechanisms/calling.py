@@ -121,11 +121,7 @@ class _CallSteps:
     order: Order
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps in which the call is answered or, if faults allow, lost or late.
-
-        It may be answered, be lost, be applied without an answer, or arrive late. A call that sends
-        no command has a single step.
-        """
+        """Yield the step that makes the call, and those in which an allowed fault hits it."""
         name, slot, may = self.name, self.slot, self.world.may
         told, due = (name, slot, "control"), {slot: is_nothing}
         call = CALL_OF[type(self.order)]
@@ -181,7 +177,7 @@ class _CallSteps:
         return outcomes
 
     def call_late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
-        """Make the call, but stop waiting for its command; no outcome if it sends no command."""
+        """Make the call with its command, if any, delayed until the frontend has given up."""
         values, calls = self._make_call(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
@@ -298,7 +294,7 @@ class _ConcurrentRefresh:
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def read_part(self, reads: Reads, view: View) -> Outcomes:
-        """Begin a read of the control plane that lacks one shard; one outcome for each shard."""
+        """Return the outcomes of beginning a refresh in which one vnode does not answer."""
         label = f"{self.name} reads the control plane, and"
         blank = {vnode: view.vnodes.set(vnode, Metadata()) for _, vnode in view.ring}
         return [

@@ -99,7 +99,10 @@ def awaits_page(consumer: Consumer) -> bool:
 
 
 def log_reader(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
-    """Return a reader of `logs`: read number `fails_at` fails, and a missing log gives `absent`."""
+    """Return a function that reads from `logs`, and answers `absent` for a missing log.
+
+    The read with the number `fails_at`, counted from 0, fails.
+    """
     places = count()
 
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
@@ -128,7 +131,7 @@ class _ConsumerRules:
         past: Past,
         troubles: Troubles,
     ) -> Outcomes:
-        """Request up to `budget` records; a store read may fail if failures are still allowed."""
+        """Return the outcomes of asking for a page, including those in which a store fails."""
         shown = self._visible_logs(logs, past)
         asked, (served, *changed), calls = self._serve_page(front, consumer, budget, shown)
         label = f"c1 asks for {budget}"
@@ -168,7 +171,7 @@ class _ConsumerRules:
         ]
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
-        """Refresh the frontend's view; it also learns its ranges' ends if the scope says so."""
+        """Refresh the frontend's view and, in some scopes, recover the ends of its ranges too."""
         calls = self._new_recorder_for_f1()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:

@@ -197,7 +197,7 @@ class _CommandSender:
     def _send_commands(
         self, held: Pass, front: Frontend, commands: tuple[Command, ...], plane: ControlPlane
     ) -> Outcome:
-        """Send the commands as a heal; return the outcome with what remains of the job `held`."""
+        """Send a job's commands to the control plane as a heal, and return the step's outcome."""
         calls = Recorder(self.rules, self.name)
         healed, reply = calls.apply_heal_reply(front, commands, plane.tell)
         fate = Ok() if plane.delivery is Delivery.ANSWERED else Failed(plane.delivery.value)
@@ -355,7 +355,7 @@ class _Replacement(_DutySteps):
         yield fault(title, "replace", reads, reads[1:], self.change_replicas, IDLE, makes=makes)
 
     def change_replicas(self, _: None, front: Frontend, view: View) -> Outcomes:
-        """Give an active segment other replicas; one outcome for each allowed replica set."""
+        """Return one outcome for each other replica set that an active segment may be given."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         if not is_active(installed, self.segment_id):
@@ -370,7 +370,7 @@ class _Replacement(_DutySteps):
         return outcomes
 
     def _other_replica_sets(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
-        """Yield the replica sets that faults allow: rotated, or with a spare as last replica."""
+        """Yield the replica sets into which the scope's faults can change `replica_set`."""
         first, *followers = replica_set
         if self.world.may(FaultKind.TURN):
             yield (*followers, first)
@@ -393,7 +393,7 @@ class _OrphanedFence(_DutySteps):
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
 
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """[HEA-14, HEA-16] Refresh, probe the primary, and begin a job to seal if it is fenced."""
+        """[HEA-14, HEA-16] Begin to seal an active segment if a probe finds its primary fenced."""
         ups, copies = halves_by_broker(self.world.brokers, parts)
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
@@ -552,12 +552,12 @@ class _SelfHealing(_Removal):
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
     def remaining_work(self, held: Healing, reply: CommandReply) -> Pass:
-        """[HEA-7] Return the job of deleting the old copy if `reply` allows that; else None."""
+        """[HEA-7] Return the job of deleting the old copy, or None if `reply` does not allow it."""
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
     def replica_commands(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
-        """[HEA-17] Return the command that replaces the dead replica; none if it is too early."""
+        """[HEA-17] Return the command that replaces the dead replica, once the rules allow it."""
         if not self.rules.may_name(held):
             return ()
         return (SetSegmentReplicas(self.segment_id, self.rules.healed_set(held)),)
@@ -572,7 +572,7 @@ class _SelfHealing(_Removal):
         return [self.removal_outcome(label, None, broker, copy)]
 
     def _copy_sources(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
-        """Return the live, unreplaced replicas with a full copy; none if the spare is down."""
+        """Return the replicas from which the spare broker can now copy the whole segment."""
         copies, ups = halves_by_broker(self.world.brokers, parts)
         return tuple(
             each
@@ -616,7 +616,7 @@ class _Retention(_Removal):
             yield self.skip_step(broker, f"{copy} stays")
 
     def begin_expiry(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
-        """[HEA-19, HEA-20] Refresh; if the segment expired and no batch is due, begin removal."""
+        """[HEA-19, HEA-20] Begin to remove an expired segment, unless a batch must arrive first."""
         if self.must_await_batch(slots):
             return ()
         calls = self.recorder()
@@ -640,7 +640,7 @@ class _Retention(_Removal):
             label = f"the coordinator is refused to remove {self.place}"
             return [done(label, (None, removed, plane.view, expired), calls)]
         names = zip(self.world.batch_variables, slots, strict=True)
-        gone = expired | {name for name, slot in names if self._has_acked_batch(slot)}
+        gone = expired | {name for name, slot in names if self._is_appended_here(slot)}
         left = replace(held, is_listed=False) if held.brokers else None
         label = f"the coordinator removes {self.place}"
         return [done(label, (left, removed, plane.view, gone), calls)]
@@ -652,8 +652,8 @@ class _Retention(_Removal):
         label = f"{broker} removes its copy of {self.place}"
         return [self.removal_outcome(label, held.without(broker), broker, copy)]
 
-    def _has_acked_batch(self, slot: Hashable) -> bool:
-        """Return whether this segment stores a batch that is, or soon will be, acknowledged."""
+    def _is_appended_here(self, slot: Hashable) -> bool:
+        """Return whether `slot` holds a batch that was successfully appended to this segment."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):
                 return segment_id == self.segment_id

@@ -82,13 +82,13 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
             "segments": f"at most {segments} segment{'s' * (segments != 1)}",
             "batches": f"{batches} batch{'es' * (batches != 1)} of one record for each frontend",
         },
-        limits=tuple(_bound_detectors(size)),
+        limits=tuple(_frontend_limits(size)),
         symmetries=tuple(_symmetries(size)),
     )
 
 
-def _bound_detectors(size: FenceCoreSize) -> Iterator[Limit]:
-    """Yield, for each frontend, the `Limit`s that detect its bounds on batches and segments."""
+def _frontend_limits(size: FenceCoreSize) -> Iterator[Limit]:
+    """Yield the `Limit`s that detect when a frontend reaches the bound on batches or segments."""
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
         yield Limit("batches", (cached, sent), partial(hits_batch_bound, size.batches))
@@ -120,7 +120,7 @@ def _swap_frontend_name(first: int, found: re.Match[str]) -> str:
 
 
 def _swap_ack_owners(first: int, part: str, value: Hashable) -> Hashable:
-    """Swap two frontends as the owners of pending acknowledgements; keep any other value."""
+    """Return a state variable with two frontends swapped as owners of pending acknowledgements."""
     if part.startswith("pending") and isinstance(value, tuple):
         return tuple(None if owner is None else _swapped_number(first, owner) for owner in value)
     return value
@@ -428,10 +428,10 @@ def seal(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Deliver a fence's answer, and seal the segment if open; with `has_defect`, at `offset`.
+    """Deliver a fence's answer to a frontend, which seals the segment unless it is already sealed.
 
-    The outcome has new values for the state variables `answers`, `cp`, `view`, `cached`, `owed`
-    and `next`.
+    With `has_defect`, it seals at its own `offset` instead of at the store's end. The outcome sets
+    the state variables `answers`, `cp`, `view`, `cached`, `owed` and `next`.
     """
     if not answers:
         return []
@@ -447,7 +447,7 @@ def seal(
 
 
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
-    """Refresh a frontend's view and drop its head if sealed; no outcome if nothing changes.
+    """Refresh a frontend's outdated view, and drop its cached head if that is now sealed.
 
     The outcome has new values for the state variables `view`, `cached` and `next`.
     """

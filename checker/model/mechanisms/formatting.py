@@ -51,7 +51,7 @@ Words = Iterator[tuple[str, Hashable]]
 
 
 def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
-    """Return a state formatter; `words(name, value)` yields each variable's (heading, text)."""
+    """Return a function that formats a whole state by applying `words` to each variable."""
 
     def format_state(parts: Parts) -> Parts:
         return {key: said for name, value in parts.items() for key, said in words(name, value)}

@@ -419,7 +419,7 @@ def has_over_two_batches(world: World) -> bool:
     ),
 )
 def a_family_is_written_to(view: View) -> bool:
-    """[RNG-47, PRD-3] Return whether the newest ranges have segments, and parents with records."""
+    """[RNG-47, PRD-3] Return whether the newest ranges and their parents are all written to."""
     blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]

@@ -145,7 +145,7 @@ class _RetentionRule:
         return slot.dispatch.segment_id == self.segment_id
 
     def _slot_after_expiry(self, slot: Hashable) -> Hashable:
-        """Return a batch as `Expired` if it was acknowledged in this segment; else unchanged."""
+        """Return a batch's state after this segment expires: `Expired` if acknowledged here."""
         match slot:
             case Acknowledged(segment_id, first, last) if segment_id == self.segment_id:
                 return Expired(first, last)
@@ -154,7 +154,7 @@ class _RetentionRule:
 
 
 def _batch_after_restart(slot: Hashable) -> Hashable:
-    """Return a batch after a restart: orphaned if in flight, failed if answered or held."""
+    """Return a batch's state after its frontend has restarted and no longer waits for it."""
     match slot:
         case Sent(dispatch):
             return Orphan(dispatch)

@@ -52,7 +52,10 @@ def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield, per batch, the variables to read and a test of whether the segment bound blocks it."""
+    """Yield for each batch a test of whether the bound on segments blocks it.
+
+    Each item holds the names of the state variables to read, and the test of their values.
+    """
     for slot, records in world.records.items():
         batch = BatchSteps(world, rules, slot, records)
         yield batch.told, batch.hits_segment_bound
@@ -162,7 +165,7 @@ class BatchSteps:
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
     def open_unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
-        """Plan a batch, but lose the registration's answer; no outcome if no segment can open."""
+        """Open a segment for the batch if possible, but lose the registration's answer."""
         if not self._may_plan(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
@@ -228,7 +231,10 @@ class BatchSteps:
     def _plan_batch(
         self, front: Frontend, slot: Batch, plane: ControlPlane
     ) -> tuple[Frontend, Sent | Planned | Refusal, Recorder]:
-        """Return the new frontend, the sent batch or else the plan's reply, and the recorder."""
+        """Run `produce_plan` for the batch, and return the new frontend, a result and the events.
+
+        The result is a `Sent` if the plan has one message to send, and otherwise the call's reply.
+        """
         calls = Recorder(self.rules, self.name)
         planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
         world = self.world

@@ -58,7 +58,10 @@ That setting chooses the liveness properties that a scope is checked for.
 
 
 def with_liveness_goals(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """Return the model with liveness goals that tolerate `findings`; may drop coverage goals."""
+    """Return the model with the scope's liveness goals, which tolerate `findings`.
+
+    Some kinds of liveness goal replace the model's coverage goals.
+    """
     if world.settles is None:
         return model
     if world.settles not in FAIR:

@@ -22,7 +22,7 @@ REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield each refreshing frontend's steps to read and recover; none in a calls-only scope."""
+    """Yield the steps in which frontends refresh and recover, in a scope that has stores."""
     for name in () if world.is_calls_only else world.readers:
         slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
@@ -98,7 +98,7 @@ class _RefreshRules:
         return [done(label, (recover_ends(calls, front, held), Reading(reading.left)), calls)]
 
     def fail_recovery(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] Let a recovery get no answer; no outcome if the last segment is sealed."""
+        """[RFR-29] Let a recovery fail because the active segment's primary does not answer."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
@@ -121,7 +121,7 @@ def last_segments(front: Frontend) -> Listing:
 
 
 def range_end(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:
-    """Return the end of a range's `last` segment: its edge, else its log's end, else its start."""
+    """Return the offset at which a range ends, given its last segment and the stored logs."""
     segment_id, segment = last
     edge = edge_of(segment)
     if edge is not None:

@@ -95,7 +95,7 @@ class _ReshapeSteps:
             yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
-        """[ROL-23] Begin or go on reshaping: fence the next parent; without a head, it is ready."""
+        """[ROL-23] Fence the head of the next parent range, or mark it ready if it has no head."""
         parent = next((each for each in self.parents if each not in work.ready), None)
         if parent is None or self._is_command_due(work) or not (work.is_under_way or work.left):
             return ()

@@ -40,7 +40,7 @@ FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
 def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps of rolls and failovers; none in a scope of reshapes or of calls only."""
+    """Yield the steps of rolls and failovers, in the kinds of scope that have them."""
     if world.is_reshaped or world.is_calls_only:
         return
     places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]
@@ -123,7 +123,7 @@ class _FenceSteps:
         return [done(label, (answered, stored), calls)]
 
     def seal(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
-        """[ROL-46] Record the fence's answer as a seal; no outcome if no command is needed."""
+        """[ROL-46] Handle a fence's answer that requires a seal at the control plane."""
         plane = ControlPlane(self.rules, view)
         recorded, end, calls = self._record_answer(front, fence, plane)
         if not plane.was_asked:
@@ -144,7 +144,7 @@ class _FenceSteps:
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Take a fence's answer if the view already has the seal; else give no outcome."""
+        """[ROL-46] Handle a fence's answer that needs no command, as the view has the seal."""
         plane = offline_plane(self.rules, front.view)
         settled, _, calls = self._record_answer(front, fence, plane)
         if plane.was_asked:
@@ -164,7 +164,7 @@ class _FenceSteps:
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
     def time_out(self, front: Frontend, _fence: Fence | None) -> Outcomes:
-        """Time out the frontend's sent fence, even if still under way; no outcome if none waits."""
+        """Let the frontend's wait for this fence time out, even if the fence is still under way."""
         range_id = self.segment_id.range_id
         roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
         rolling, awaited = front.rolling, front.fencing
@@ -193,7 +193,7 @@ class _FenceSteps:
 def fence_log(
     calls: Recorder, segment_id: SegmentId, log: Log, **known: object
 ) -> tuple[Log, Offset, ByteSize]:
-    """Fence a copy, record the event with details `known`, and return (copy, end, byte size)."""
+    """Fence a log and record that event; return the fenced log, its end and its byte size."""
     after, end, byte_size = calls.rules.fence(log)
     latch = Latch(end, byte_size)
     calls.add_outer("store_fence", latch, segment=segment_id, start_offset=log.start, **known)

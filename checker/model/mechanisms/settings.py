@@ -289,7 +289,7 @@ class World:
 
     @property
     def segment_max_bytes(self) -> vocabulary.ByteSize:
-        """The segment size limit: `roll_at` records; huge if that is 0 or ranges are reshaped."""
+        """The size at which a segment rolls. It is out of reach in a scope without such rolls."""
         if self.is_reshaped:
             return DEFAULT_SEGMENT_MAX_BYTES
         if self.roll_at == 0:

@@ -155,7 +155,7 @@ class SearchedState(Queries):
         return self.parts[places[segment_id.seq]] if segment_id.seq < len(places) else None
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-        """Return a segment's log on its primary (on `broker`, if primaries vary), or None."""
+        """Return a segment's log, or None. A scope that models each broker needs `broker`."""
         if self.layout.replicas:
             assert broker is not None, "here any broker may be the primary"
             return self.copies_by_broker(segment_id).get(broker)

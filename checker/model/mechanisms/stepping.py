@@ -149,10 +149,7 @@ def _guard_for(conditions: Conditions) -> Guard | None:
 
 
 def owner_of(rule: Callable[..., object]) -> object:
-    """Return the object of which a step's rule is a method, or else the rule itself.
-
-    A `ConditionalRule` around the rule is unwrapped first.
-    """
+    """Return the object of which a step's unwrapped rule is a method, or else that rule itself."""
     if isinstance(rule, ConditionalRule):
         return owner_of(rule.rule)
     if isinstance(rule, partial):

@@ -52,7 +52,7 @@ class LogSlot:
         return self.segment_id is None or self.segment_id == segment_id
 
     def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
-        """Return a segment's copies in this variable's value `held`; empty if never written."""
+        """Return a segment's copies from this variable's value, or empty logs if it has none."""
         if self.segment_id is None:
             log = held.get(segment_id, Log(start))
             return Copies(log, log)

@@ -237,7 +237,7 @@ class _TopicChanges:
         yield done("f2 restarts", topic._replace(front=born), calls)
 
     def recover(self, front: Frontend, view: View, logs: Logs, past: Past, left: Left) -> Outcomes:
-        """Give the writing frontend `view` and its ranges' ends; no outcome if nothing changes."""
+        """Refresh the writing frontend and recover its ranges' ends, if that changes anything."""
         calls = Recorder(self.rules, "f2")
         recovered = recover_ends(calls, replace(front, view=view), logs)
         if recovered == front:
@@ -269,7 +269,7 @@ class _TopicChanges:
     def _seal_and_reshape(
         self, calls: Recorder, topic: Topic, shape: tuple[int, ...]
     ) -> Iterator[Outcome]:
-        """If the ranges `shape` are all active, seal their heads, then split or merge them."""
+        """Seal the heads of the ranges in `shape` and split or merge them, if all are active."""
         blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
         if any(
             each not in blocks or blocks[each].state is vocabulary.State.SEALED for each in parents
@@ -301,7 +301,7 @@ def _refresh(calls: Recorder, topic: Topic) -> Topic:
 
 
 def _seal_head(calls: Recorder, topic: Topic, seq: int) -> Topic:
-    """Fence and seal the cached head of range `seq`, if that head has a log; return the state."""
+    """Return the topic with the head of range `seq` fenced and sealed, if that head has a log."""
     roll = calls.active_roll(topic.front, range_of(seq))
     if roll is None or roll.segment_id not in topic.logs:
         return topic

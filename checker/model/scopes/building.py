@@ -205,11 +205,7 @@ def initial_view(world: World = PLAIN) -> View:
 
 
 def initial_frontend(world: World, view: View, is_reader: bool) -> Frontend:
-    """Return a frontend in its initial state.
-
-    Set `is_reader` for a frontend that refreshes its view: it then keeps a journal of the commands
-    that it sends.
-    """
+    """Return a newly opened frontend, with a journal if it refreshes its view (`is_reader`)."""
     brokers = BROKERS[:1] if world.is_reshaped else BROKERS
     front = open_frontend(
         brokers=brokers,

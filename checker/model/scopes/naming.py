@@ -197,7 +197,10 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
 
 
 def scope_entry(name: str) -> Mapping[str, Any]:
-    """Return a scope's `scopes.toml` entry, size blanked, by any equivalent name; else empty."""
+    """Return a scope's entry in `scopes.toml`, or an empty one if it is not listed.
+
+    Any equivalent spelling of the name finds the entry. Its recorded size is blanked.
+    """
     alike = (
         entry for each, entry in _unsized_entries().items() if parse_name(each) == parse_name(name)
     )
@@ -287,7 +290,7 @@ def settings_named(name: str) -> World | None:
 
 
 def name_of_run(script: Script, repairs: Collection[str]) -> str:
-    """Return the name of a one-run scope, made of the changed settings, steps and repairs."""
+    """Return a scope name that spells out one run: its settings, steps and repairs."""
     said = [f"{key}={value}" for key, value in changed_settings(script).items() if key != "steps"]
     name = f"{RUN}:{','.join([*said, 'steps='])}{'; '.join(script.steps)}"
     return with_repairs(name, repairs) if repairs else name
@@ -300,7 +303,7 @@ def changed_settings(script: Script) -> dict[str, Any]:
 
 
 def _world_of_run(settings: str) -> World | None:
-    """Return the world for the settings of a name that `name_of_run` makes; None if invalid."""
+    """Parse the settings in a name from `name_of_run`, or return None if they are invalid."""
     before, _, steps = settings[1:].partition("steps=")
     script: dict[str, Any] = {"steps": [each.strip() for each in steps.split(";")]}
     for key, _, value in (each.partition("=") for each in before.split(",") if each):

@@ -77,7 +77,7 @@ class Searches(ExitStack):
 
     @cached_property
     def _verdict_cache(self) -> VerdictCache | None:
-        """The cache of search results; None if it is off or, with a warning, unusable."""
+        """The cache of search results, or None if it is turned off or cannot be used."""
         if not self.is_cached:
             return None
         from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
@@ -102,8 +102,8 @@ class Searches(ExitStack):
             self._said.add(reason)
             complain(f"verdicts are not cached: {reason}")
 
-    def _stored(self, task: "Job | Sample", described: object) -> Any:  # noqa: ANN401 - a report or a tally
-        """Return the cached result for `described`, or None; remember the task's cache key."""
+    def _cached_result(self, task: "Job | Sample", described: object) -> Any:  # noqa: ANN401 - a report or a tally
+        """Return a task's cached result or None, and keep its key for storing a new result."""
         if self._verdict_cache is None:
             return None
         try:
@@ -115,13 +115,13 @@ class Searches(ExitStack):
 
     def cached_report(self, job: Job) -> Report | None:
         """Return a job's cached report or None, and keep the job's cache key for a later write."""
-        stored: Report | None = self._stored(job, job.build)
+        stored: Report | None = self._cached_result(job, job.build)
         return None if stored is None else replace(stored, is_cached=True)
 
     def _cached_tally(self, sample: "Sample") -> "Tally | None":
         """Return a sample's cached tally or None, and keep its cache key for a later write."""
         described = type(sample).play, sample.repairs, repr(sample.seeds)
-        stored: Tally | None = self._stored(sample, described)
+        stored: Tally | None = self._cached_result(sample, described)
         return stored
 
     def _is_unaffected(self, job: Job) -> bool:
@@ -134,13 +134,13 @@ class Searches(ExitStack):
         )
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Search a job's model with `how`; cache the report if `cached_report` was asked for it."""
+        """Search a job's model with `how`. Only a job looked up in the cache is stored there."""
         report, reason = self._run_and_cache(job, how)
         self._warn_uncached(reason)
         return report
 
     def _run_and_cache(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
-        """Search with `how` and cache the report; return it and any reason why caching failed."""
+        """Run a search and try to cache it; return the report and any warning from the cache."""
         verdicts, key = self._recording_cache, self._keys.get(job)
         if verdicts is None:
             return how(job.build()), None
@@ -152,7 +152,7 @@ class Searches(ExitStack):
         return report, verdicts.write(key, report)
 
     def _play_and_cache(self, sample: "Sample") -> "tuple[Tally, str | None]":
-        """Play a sample and cache a finished result; return its tally and any caching problem."""
+        """Play a sample and try to cache it; return the tally and any warning from the cache."""
         verdicts, key = self._recording_cache, self._keys.get(sample)
         if verdicts is None or key is None:
             return sample.play(), None
@@ -196,10 +196,7 @@ class Searches(ExitStack):
 
 
 def group_jobs(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
-    """Group the jobs whose indexes are in `left` into lists, each to run in one process.
-
-    The lists hold job indexes, and are ordered by their first job.
-    """
+    """Divide the job indexes in `left` into groups that each run in one process."""
     by_name: dict[tuple[bool, str], list[int]] = {}
     for at in left:
         by_name.setdefault((jobs[at].is_small, jobs[at].batch), []).append(at)

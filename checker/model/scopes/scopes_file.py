@@ -97,9 +97,9 @@ def read_entries() -> Mapping[str, Table]:
 
 
 def error_at(scope: str, words: str, reason: str) -> DataFileError:
-    """Return an error at a line of a scope's `scopes.toml` entry; no line for a `steps=` name.
+    """Return an error about a scope, with its location in `scopes.toml` where it has one.
 
-    It is the entry's first line that contains `words`, or else its heading.
+    The location is the first line of the scope's entry that contains `words`, or else its heading.
     """
     if "steps=" in scope:  # the name itself is the script
         return DataFileError(reason)
@@ -208,7 +208,10 @@ def _unknown_words(
 
 
 def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
-    """Yield (key, reason) per unknown key, then per wrong type; an unknown key then raises."""
+    """Yield (key, reason) for each setting that is unknown or has the wrong type.
+
+    The caller must stop after an unknown setting, or else gets a KeyError.
+    """
     yield from _unknown_words("setting", table, examples)
     for key, value in table.items():
         if not _has_type_of(value, examples[key]):
@@ -216,7 +219,10 @@ def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
 
 
 def _has_type_of(value: object, example: object) -> bool:
-    """Return whether a value is typed like `example` (or an item of that tuple), and not < 0."""
+    """Return whether a value has the type of `example`. Negative integers never match.
+
+    A tuple of examples allows the type of any of them.
+    """
     if isinstance(example, tuple):
         return any(_has_type_of(value, each) for each in example)
     if isinstance(value, list) and isinstance(example, list):

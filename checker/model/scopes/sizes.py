@@ -42,7 +42,7 @@ def depth_mismatch_text(scope: Scope, report: Report) -> str:
 
 
 def record_sizes(reports: Mapping[str, Report]) -> list[str]:
-    """Write unreduced searches' sizes to `scopes.toml` and `layers.txt`; return their scopes."""
+    """Save the sizes that searches without reductions found, and return those scopes' names."""
     path = FOLDER / "scopes.toml"
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
     before, lines, recorded = _read_layers_file(), [HEADING], []

@@ -33,7 +33,7 @@ def why_never_met(law: str) -> str:
 
 
 def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
-    """For an unreduced search that holds, yield each way its coverage differs from the record.
+    """Yield a message for each surprise in the coverage of a full search that passed.
 
     There are three kinds. A finding that the scope lists did not occur. A precondition was never
     met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml` says that it
