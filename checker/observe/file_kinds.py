@@ -162,10 +162,7 @@ def read_kind_hint(source: Path | io.RawIOBase) -> KindHint:
 
 
 def kind_of_line(line: bytes) -> Kind | None:
-    """Return the kind of file that a line belongs to, or None if it has no header or event.
-
-    Other text around the header or event is ignored.
-    """
+    """Return the kind of file that a header or event in this line shows, or None without one."""
     try:
         found: Line = json_object_in(COLOUR.sub(b"", line), is_native=True) or {}
     except (MalformedError, orjson.JSONDecodeError, RecursionError):

@@ -166,7 +166,7 @@ class CallAuditor:
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
     ) -> None:
-        """Record a `kind` error if `second` is given and differs from `first` in value or types."""
+        """Record an error if a repeated call returned another value, or one of other types."""
         if second is None or (
             first == second and contract.nested_types(first) == contract.nested_types(second)
         ):
@@ -321,7 +321,7 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
 
 
 def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: int) -> None:
-    """Audit the first states, repeat the calls shuffled, and report hidden state that changed."""
+    """Audit the first `max_states` states, and add the errors found to `complaints`."""
     watched = _check_and_snapshot(model, complaints)
     walk = _AuditWalk(model, complaints)
     walk.run(max_states)
@@ -335,7 +335,7 @@ def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: 
 def _check_and_snapshot(
     model: Model, complaints: AuditErrors
 ) -> list[tuple[str, HeldObject, bytes]]:
-    """Report model functions that assign outer variables; snapshot every function's mutables."""
+    """Report assignments to outer variables, and snapshot the mutable objects that rules reach."""
     found = []
     for who, function in _labelled_functions(model):
         for name in assigned_outer_names(function):
@@ -453,7 +453,7 @@ class _AuditWalk:
         )
 
     def _value_ids(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
-        """Return the ids of `values`; None if one is unhashable or raises, which is recorded."""
+        """Return the ids of `values`, or record an error and return None if one is unusable."""
         numbers = [
             self._try_value_id(who, name, value) for name, value in zip(names, values, strict=True)
         ]

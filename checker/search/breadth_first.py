@@ -71,7 +71,7 @@ class Search:
         self._origins.clear()
 
     def _search_layers(self, most: int | None) -> bool:
-        """Search layer by layer; return True when over, or False once past `most` states."""
+        """Search layer by layer, pausing past `most` states. Return whether the search is over."""
         while not self.check_last_layer():
             layer_end = len(self.rows)
             if self.layers[-1] == layer_end or not self._expand_layer(layer_end):

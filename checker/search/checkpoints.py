@@ -73,7 +73,7 @@ def deep_hash(value: object, depth: int = 0, known: Known | None = None) -> str:
 
 
 def _describe_value(value: object, depth: int, known: Known) -> str:
-    """Return text that identifies a value, or a function with its captures; "..." if too deep."""
+    """Return the text that `deep_hash` hashes for a value, cut off below depth `DEEPEST`."""
     if depth > DEEPEST:
         return "..."
     if isinstance(value, partial):
@@ -222,7 +222,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
 
 
 def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
-    """Write `data` at byte `start`, cut off the rest, and fsync; return the updated CRC `check`."""
+    """Durably replace a file's bytes from `start` on with `data`, and return the updated CRC."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()

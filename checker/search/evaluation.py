@@ -283,9 +283,9 @@ def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
 
 
 def _run_final_checks(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
-    """Run the final checks (progress only after a `whole` search); return None if out of memory.
+    """Repeat a sample of the rule calls, and check the progress goals after a `whole` search.
 
-    They repeat a sample of the rule calls, and check the progress goals.
+    Returns the results for those goals, or None if memory runs out.
     """
     try:
         tables.watch.repeat_calls()
@@ -317,7 +317,7 @@ def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[Bo
 
 
 def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
-    """Return each invariant's report; it counts met preconditions only if nothing broke."""
+    """Return a report for each state and step invariant, with its verdict and statistics."""
     model = tables.model
     broken_steps = {breach.law for breach in tables.breaches}
     laws = [

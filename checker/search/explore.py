@@ -101,7 +101,7 @@ def search(
 
 
 def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
-    """Search a model, and free the search's data before the garbage collector is re-enabled."""
+    """Search a model with the engine that suits it. The search's data is freed on return."""
     is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
     if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
         own = model.own_search(model, limits)
@@ -201,9 +201,9 @@ def _run_compiled(
 
 
 def _try_compiling(begun: Search, options: Options, state: Checkpoint | None) -> "Compiled | None":
-    """Return a compiled search that continues `begun`. With a checkpoint, raise if that fails.
+    """Return a compiled search that continues `begun`, or None if there is no machine code.
 
-    Returns None if the search must stay in plain Python.
+    A checkpoint (`state`) cannot resume in plain Python, so then NoMachineCodeError is raised.
     """
     try:
         return _new_compiled_search(begun, options)

@@ -263,10 +263,9 @@ class FairRuns:
     def _shortest_path(
         self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
     ) -> list[int]:
-        """Return a shortest path within `inside` to `goal`, or fair to `step`; empty if none.
+        """Return a shortest path within `inside` that reaches `goal` or gives `step` its turn.
 
-        A path is fair to the step if it takes the step, or ends in a state where the step is
-        disabled.
+        A step has its turn when it is taken or disabled. Without such a path, the result is empty.
         """
         came: dict[int, int] = {start: -1}
         queue = deque([start])

@@ -144,7 +144,7 @@ class Report:
 
     @property
     def failures(self) -> tuple[str, ...]:
-        """A sentence for each broken invariant, or else, if finished, for each other failure."""
+        """A sentence for each failure found. If invariants are broken, only those are listed."""
         said = [f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"]
         if self.verdict == "unfinished" or said:
             return tuple(said)

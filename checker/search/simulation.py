@@ -142,7 +142,7 @@ class WalkShrinker:
         return best
 
     def _remove_moves(self, run: list[Choice], size: int) -> list[Choice] | None:
-        """Within the replay budget, find a run that fails with `size` moves cut out; else None."""
+        """Try to cut `size` consecutive moves from a run; return one that still fails, or None."""
         for start in range(0, len(run), size):
             shorter = self._replay([*run[:start], *run[start + size :]])
             if shorter is not None and len(shorter) < len(run):
@@ -311,7 +311,7 @@ class _RandomWalker:
         return found
 
     def _walk_to_violation(self, draws: random.Random, run: list[Choice]) -> FailingWalk | None:
-        """Append random steps to `run` until a violation (returned), a limit or a dead end."""
+        """Take one random walk, appending its moves to `run`, and return any violation it finds."""
         self.walks += 1
         successors = self.monitor.successors
         row, step = self.monitor.tables.initial, None

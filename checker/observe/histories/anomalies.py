@@ -258,7 +258,7 @@ class HistoryVerdict:
             yield "no acknowledged record was delivered"
 
     def exit(self) -> Exit:
-        """Return the exit code; 0 only without anomalies, truncation or reasons for doubt."""
+        """Return the verdict's exit code, which is 0 only if nothing is wrong or in doubt."""
         if self.anomalies:
             return Exit.BROKEN
         if self.cut:

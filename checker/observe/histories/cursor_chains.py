@@ -105,12 +105,12 @@ class PageStream:
     """The pages that were requested without a known cursor, by reader name and first record."""
 
     def note_commit(self, client: str, line: int) -> None:
-        """Note the line at which a client begins a commit; only the last two clients are kept."""
+        """Note that a client begins a commit, which may move where other readers resume."""
         others = [each for each in self.commits.items() if each[0] != client]
         self.commits = dict([*others[-1:], (client, line)])
 
     def begin_page(self, line: int, asked: Consume) -> ReadPage:
-        """Return an empty page for a consume call, with its excuses for gaps; note a final read."""
+        """Begin the page of a consume call, noting why records before it may be missing."""
         reader, parent = asked.client, self._parent_page(asked)
         gaps: tuple[Excuse, ...] = ()
         if asked.origin is None:
@@ -147,7 +147,7 @@ class PageStream:
         got: CallOutcome,
         records: tuple[HistoryRecord, ...],
     ) -> None:
-        """Fill and link a page with the answer `got` to a consume call from cursor `origin`."""
+        """Fill a page with the answer to its consume call, so that later pages can follow it."""
         page.line, page.records, page.cursor = line, records, got.cursor
         if got.skipped == NEVER:
             page.gaps += (Excuse.UNCOUNTED,)
@@ -180,7 +180,7 @@ class PageStream:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
 
     def _attach_page(self, page: ReadPage) -> None:
-        """Add a page to its parent or the roots; update its digest and the parent's `is_end`."""
+        """Add an answered page to the stream's trees, under its parent or as a new root."""
         parent = page.parent
         before = 0 if parent is None else parent.digest
         if before is not None and not page.gaps:
@@ -198,7 +198,7 @@ class PageStream:
             parent.is_end = False
 
     def _index_cursor(self, cursor: str, page: ReadPage) -> None:
-        """Index a page by cursor; unless repeats are allowed, note if other records led there."""
+        """Remember which page returned a cursor, to link later pages and to compare readers."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.allows_repeats:  # there a cursor is several places
             return

@@ -52,7 +52,7 @@ def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tupl
 
 
 def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
-    """Yield each EDN value's line and text, unwrapping an outer list. Raises HistoryError."""
+    """Split a file into its EDN values, or those of its outer list, and yield (line, text)."""
     text = history_files.join_lines(lines)
     at, end = 0, len(text.rstrip())
     if opening := OPENING.match(text):
@@ -100,10 +100,7 @@ def shorten_string(string: str) -> str:
 
 
 def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
-    """Parse the texts of several EDN values at once, and yield each value with its line.
-
-    If parsing fails, the batch is bisected to find the invalid value.
-    """
+    """Yield the parsed EDN values of a batch with their lines. Raises HistoryError if invalid."""
     if not piece:
         return
     try:
@@ -123,7 +120,7 @@ def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[t
 
 
 def parse_forms(text: str) -> list[Any]:
-    """Parse a text into its EDN values, registering its tags as ignored. Raises ValueError."""
+    """Parse a text into its EDN values, ignoring custom tags. Raises ValueError."""
     for tag in set(TAG.findall(text)) - BUILT_IN:
         edn_format.add_tag(tag, drop_tag)
     try:

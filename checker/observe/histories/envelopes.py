@@ -70,7 +70,7 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
 def unwrap_object(
     found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
-    """Yield a JSON object if wanted; else search it for wanted objects and text with braces."""
+    """Yield a JSON object if it is wanted, or else what a log collector wrapped in it."""
     if is_wanted(found):
         yield LinePart(found, context)
         return
@@ -104,7 +104,10 @@ class Writers:
         self._known: dict[str, dict[frozenset[str], str]] = {}
 
     def identify(self, context: str, line: int, *, is_start: bool) -> str:
-        """Name the tool whose prefixes best match `context`; `is_start` may register a new one."""
+        """Return a name for the tool that wrote a line, judging by its prefixes (`context`).
+
+        A startup event (`is_start`) with new prefixes counts as the start of another tool.
+        """
         context = context and CHANGING.sub("", context)
         named = " ".join(map("".join, NAME.findall(context)))
         words, known = frozenset(WORD.findall(context)), self._known.setdefault(named, {})

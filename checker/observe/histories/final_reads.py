@@ -62,7 +62,7 @@ class EndChecker:
         return list(self._homes.get(queue, ()))
 
     def compute_due_records(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
-        """Compute and store the records due at the end of each stream that has final readers."""
+        """Work out which records a reader must have received by the end of each stream."""
         due: dict[PageStream, list[HistoryRecord]] = {}
         for stream in streams:
             for record in self.known[stream]:
@@ -87,10 +87,7 @@ class EndChecker:
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
     def note_missing(self, missing: Missing) -> None:
-        """Record that the current reader missed a record, and its valid reason if it has one.
-
-        A valid reason is an `Excuse`, such as a reported skip or retention.
-        """
+        """Record that the current reader missed a record, and any excuse such as retention."""
         self._effort.spend(2)
         self._reading.missing[missing.copy] = missing
         missing.excuse = self._reading.use_excuse(missing.copy, missing.page)
@@ -124,11 +121,7 @@ class EndChecker:
         reading.restore(state)
 
     def _judge_lacking(self, copy: RecordCopy, page: cursor_chains.ReadPage) -> None:
-        """Judge a stored record that the reader has not received by the end of the stream.
-
-        The record is noted as missing, as explained by an `Excuse` such as a reported skip, or as
-        undecided.
-        """
+        """Decide whether a record that a reader lacks at the end is missing or may be absent."""
         known = self._reading.missing.get(copy)
         if known is not None:
             if known.excuse is None:

@@ -167,10 +167,7 @@ def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
 
 
 def format_by_start(source: HistoryFile, text: str) -> Kind:
-    """Detect a file's format, native by default, from its first value. Raises HistoryError.
-
-    That value may be invalid, or longer than `text`.
-    """
+    """Guess a file's format from a first value that is invalid or cut off. Raises HistoryError."""
     is_json = ARRAY.match(text) or INDENTED.match(text)
     if is_native_json(text):
         return Kind.NATIVE

@@ -137,7 +137,7 @@ class NativeHistory:
         return self._streams[name]
 
     def _end_call(self, line: int, got: native.CallOutcome) -> None:
-        """Record a call's outcome and page, and check any committed position that it returns."""
+        """Record how a call ended. If it answers a group's committed position, check that too."""
         asked, noted = self._open.pop(got.id)
         self._verdict.calls[asked.op][got.outcome] += 1
         if isinstance(noted, Attempt):

@@ -21,10 +21,7 @@ RESULTS = {
 
 
 def report_lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str]:
-    """Yield the lines of the text report on a history.
-
-    It lists at most `shown` readers, and `shown` anomalies of each kind.
-    """
+    """Yield the text report on a history, with at most `shown` readers and anomalies per kind."""
     counts: Counter[Kind] = Counter()
     readers: defaultdict[anomalies.HistoryClient, Counter[Kind]] = defaultdict(Counter)
     for each in verdict.anomalies:

@@ -90,7 +90,7 @@ class PrintedOperations:
                 self.has_other_text |= self.damaged != number
 
     def _add_text(self, number: int, text: str, *, is_last: bool) -> None:
-        """Extract any EDN operation from `text`, and flag damage or other text in the rest."""
+        """Collect any EDN operation in a line's text, and note whether the rest is damaged."""
         begun = BEGINNING.search(text)
         if begun and set(FIELD.findall(text, begun.start())) == {"type", "process"}:
             end = len(text) if text.rfind("{") > text.rfind("}") else text.rfind("}") + 1
@@ -210,7 +210,7 @@ class JepsenHistory:
         self._end_operation(who, line, kind, entry)
 
     def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
-        """Close and record the open operation of `who`; this may erase its read positions."""
+        """End the open operation of process `who`, and record what it sent, read or reassigned."""
         began_line, began, asked = self._open.pop(who)
         name = term_text(asked["f"])
         if name not in KNOWN:
@@ -232,7 +232,7 @@ class JepsenHistory:
             self._record_assignment(who, name, kind, asked)
 
     def _record_assignment(self, who: str, name: str, kind: str, asked: Operation) -> None:
-        """Record a change of what a process reads, and forget its positions even if it failed."""
+        """Record an assign, subscribe or crash, after which a process may read from elsewhere."""
         self._forget_positions(who)
         if name == "subscribe":
             self._subscribed.add(who)
@@ -284,7 +284,7 @@ class JepsenHistory:
                 sent.ended = key.acknowledged = self._time
 
     def _record_polls(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
-        """Record an operation's polls; forget positions after a failure or possible rebalance."""
+        """Add the records that an operation polled to the reads of process `who`."""
         moved, reader = set(rebalanced_keys(entry)), client_of(entry)
         consumer = self._consumers[who]
         positions = consumer.positions

@@ -372,7 +372,10 @@ class ClientLogParser:
         self._is_assigned = self._is_commit_refused = False
 
     def _on_start_or_stop(self, line: int, *, is_end: bool) -> None:
-        """Begin a new session at a tool's start or stop (`is_end`); two stops in a row raise."""
+        """Begin a new session because the tool started or stopped (`is_end`).
+
+        Raises HistoryError for two stops in a row, which show that two tools share the log.
+        """
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error_at(line, said)
@@ -409,7 +412,7 @@ class ClientLogParser:
         logs.verdict.calls["produce"][sent.outcome] += 1
 
     def _check_totals(self, line: int, found: dict[str, Any]) -> None:
-        """Raise HistoryError if a producer's totals show missing lines; note unlogged sends."""
+        """Compare a producer's totals with its log. Raises HistoryError if lines are missing."""
         acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
         self._logs.producers.update(() if self._sends else [self._session])
         if type(acknowledged) is int and acknowledged > successes:

@@ -226,7 +226,7 @@ class Calls:
 
 
 def parse_event(found: object, calls: Calls) -> Event | int:
-    """Parse a line into an event or a footer's count, opening or closing its call in `calls`."""
+    """Parse a line into its event, updating the open `calls`. A footer gives its event count."""
     if not isinstance(found, dict):
         raise HistoryError("it is not an object")
     if "footer" in found:

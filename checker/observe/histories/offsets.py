@@ -79,7 +79,10 @@ class ReadRun:
 
     @property
     def first_offset(self) -> float:
-        """The offset where this read began; -1 for the beginning, else `NEVER` if no pages."""
+        """The offset where this read began.
+
+        It is -1 for a read from the beginning, and `NEVER` for any other read without pages.
+        """
         return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
@@ -237,7 +240,7 @@ class PartitionJudge:
                 record.due = min(record.due, page.time)
 
     def _match_unplaced(self, cells: list[Cell]) -> None:
-        """Match deliveries to sends that logged no offset; add acknowledged sends left over."""
+        """Give the sends that logged no offset the offsets at which their values were delivered."""
         begins = {
             value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
             for value, attempts in self._unplaced.items()
@@ -268,7 +271,7 @@ class PartitionJudge:
         return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
     def report_anomalies(self, everybody: list[Sighting]) -> None:
-        """Report the partition's anomalies; with `everybody`, report unread records as lost."""
+        """Report the partition's anomalies. `everybody` is as in `judge_offsets`."""
         for run in self._log.runs:
             self._judge_run(run)
         self._judge_shared_offsets()
@@ -318,10 +321,7 @@ class PartitionJudge:
         replaced: PartitionRecord | None,
         highest: tuple[int, Spot],
     ) -> None:
-        """Report a record that a reader got at an offset that it had already reached or passed.
-
-        This shows a duplicated, a replaced or a reordered record.
-        """
+        """Report the duplicate, loss or reordering shown by an offset that does not advance."""
         seen = self._sighting(run, page.spot)
         if record in got:
             how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"

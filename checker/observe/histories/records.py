@@ -156,7 +156,7 @@ class Ledger:
             )
 
     def compute_stored_times(self) -> None:
-        """Once all deliveries are known, compute by when each copy was stored; link batches."""
+        """Compute by when each copy of a record was stored. Call it once all deliveries are in."""
         for record in self.records.values():
             self._mark_acknowledged(record)
             for copy in record.copies:

@@ -53,7 +53,7 @@ class StreamJudge:
         self._advice: dict[str, None] = {}
 
     def judge(self, streams: Sequence[cursor_chains.PageStream]) -> None:
-        """Report the anomalies in these streams' pages; stop unfinished if it is too much work."""
+        """Report the anomalies in these streams. Too much work leaves the verdict unfinished."""
         verdict, reading = self._verdict, self._reading
         self._ledger.make_copies()
         try:
@@ -115,7 +115,7 @@ class StreamJudge:
         self._reading.followed[copy] = (*known, previous)
 
     def _judge_page(self, page: ReadPage) -> None:
-        """Add a page's records to the reader's state; check them, the cursor and the stream end."""
+        """Check a page against what its reader has received so far, and add its records to that."""
         reading = self._reading
         for record in page.records:
             copy = reading.match_copy(record, page)

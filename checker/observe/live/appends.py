@@ -32,7 +32,7 @@ class ProducerStream:
         self.under_way: dict[int, asyncio.Future[Fields]] = {}
 
     def on_push(self, push: Fields | None) -> None:
-        """Settle appends on an ack; end the stream on a sequence error, a non-ack or None.
+        """Answer the appends that a push acknowledges or refuses, or mark the stream as ended.
 
         Pending appends are still answered after the stream has ended.
         """
@@ -53,7 +53,7 @@ class ProducerStream:
             self.is_ended = True
 
     async def append(self, records: Sequence[Fields]) -> None:
-        """Send an append and await its ack, or raise CallError; some refusals end the stream."""
+        """Send records and wait for their acknowledgement. Raises CallError."""
         sequence, self.sequence = self.sequence, self.sequence + 1
         batch = [{"flags": 0, "record": each} for each in records]
         fields = {"stream": self.number, "sequence": sequence, "batch": batch}

@@ -246,7 +246,7 @@ class LiveNode:
         self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
 
     def end_run(self, why: str) -> None:
-        """Make the run end with `why`, a problem that the user must fix; the first one is kept."""
+        """End the run for a problem that the user must fix. Only the first one is reported."""
         self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
 
     async def connection(self, lane: Lane) -> Connection:

@@ -231,7 +231,7 @@ class Faults:
                 return
 
     async def _inject(self, turn: ScheduledFault, stop: asyncio.Event) -> None:
-        """Inject a fault, let it last, and undo it; skip it if it needs a range and none suits."""
+        """Inject one fault, let it last, and undo it. Skip it if it lacks a range to work on."""
         fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
         about: dict[str, object] = {"fault": fault.name, "node": turn.node}
         if fault.needs_range:

@@ -48,7 +48,7 @@ class G1(clients.TopicClient):
     async def fetch(
         self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
     ) -> tuple[list[Fields], str | None]:
-        """Fetch a page and record the call, with the fields `how`; return records and cursor."""
+        """Fetch a page, record the call in the history, and return the records and next cursor."""
         group = how.get("group")
         origin = safe_text(cursor) if cursor is not None else None if group else START
         asked = {"stream": clients.WHOLE, "from": origin, **how}

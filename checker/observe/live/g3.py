@@ -272,7 +272,7 @@ class RangeReader(TopicReader):
         self._places, self._cursor, self.got = {}, START, set()
 
     def _follow_routes(self, routes: Routes) -> None:
-        """Move the reader's positions to the current ranges; start again if they do not fit."""
+        """Carry the reader's positions over to the current ranges, or else restart its reading."""
         places = {}
         for route in routes.ranges:
             held = (
@@ -313,7 +313,10 @@ class RangeReader(TopicReader):
         return is_empty
 
     async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
-        """Read a range's page; True if empty with no backlog. A bad position resets the reader."""
+        """Read the next page of a range, and return whether the range had nothing left.
+
+        If the node refuses the position, the reader restarts before the error is raised.
+        """
         place = self._places[route.number]
 
         def advance_cursor(position: tuple[int, int]) -> str:
@@ -335,7 +338,10 @@ class RangeReader(TopicReader):
         return not page["records"] and not page["backlog"]
 
     async def _read_missing_topic(self, *, is_final: bool) -> bool:
-        """Record an empty page and return True if a node also lacks the topic; else raise."""
+        """Record an empty page for a topic that the cluster has forgotten, and return True.
+
+        Raises CallError unless the next node confirms that the topic is missing.
+        """
         client, asked = self._client, self._history_fields(is_final=is_final)
         node = client.nodes.next_node()
         async with client.recorder.record(self.name, "consume", node, asked, None) as answer:

@@ -73,10 +73,7 @@ def html_report(result: LiveResult) -> str:
 
 
 def fault_labels(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterator[Label]:
-    """Yield a chart label for each fault, placed in the lowest row that has room for it.
-
-    A fault gets no label if no row has room in a chart that is `width` pixels wide.
-    """
+    """Yield a label for each fault that fits in a chart `width` pixels wide, without overlaps."""
     ends = [0.0] * ROWS
     for fault in faults:
         is_long = len(fault.name) > LONGEST_LABEL

@@ -147,7 +147,7 @@ async def run_live(
 async def _run_workload(
     client: TopicClient, settings: LiveSettings, watcher: Watcher, ran: RunFacts
 ) -> None:
-    """Run the clients and faults, then read to the end unless cut short; fill in `ran`."""
+    """Run the clients, the faults and the final reads, and write what happened into `ran`."""
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
     faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)

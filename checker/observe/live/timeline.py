@@ -134,7 +134,7 @@ class Timeline:
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
 
     def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
-        """Add a call's outcome or page to the anomalies it concerns; ordinary pages are capped."""
+        """Add the end of a call to the timelines of the anomalies that it concerns."""
         seconds = answer["time"] / 1000
         for life in self._tracked_records_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""

@@ -163,7 +163,7 @@ class Workload:
     async def _read_to_end(
         self, reader: TopicReader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Read until a page marked as final is empty; if that fails, add the reason to `gaps`."""
+        """Make a reader's final read of the topic, or note in `gaps` that it could not finish."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience
@@ -179,7 +179,7 @@ class Workload:
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_next(self, reader: TopicReader, *, is_final: bool = False) -> bool:
-        """Read once; return whether the reader is at the end; put a CallError in `reader.error`."""
+        """Read once, and return whether nothing was left. A failure goes to `reader.error`."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)

@@ -178,10 +178,7 @@ class Tracer:
 
 
 def note_position_cause(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
-    """Record how `event` put a group's wrong position into a frontend's view.
-
-    It was a refused commit, or replaced a later position (`is_back`), or is only a likely cause.
-    """
+    """Note `event` as a possible cause of a group's wrong position in a frontend's view."""
     if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
         append_limited(
             trail.passed, (event.place, "this commit is refused, and changes the frontend's view")

@@ -39,7 +39,10 @@ class BrokerNames:
         self._is_met = False
 
     def rewrite_event(self, line: Line) -> bool:
-        """Turn an event's broker names into strings in place; True if any but `node` changed."""
+        """Replace an event's structured broker names with strings, in place.
+
+        Returns whether it found such a name outside the field `node`.
+        """
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._assign_name(node)
@@ -95,7 +98,7 @@ class BrokerNames:
                 self._rename_in_term(each)
 
     def _key_by_broker(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
-        """Name the brokers in (broker, value) pairs, in place; if well formed, return a dict."""
+        """Convert (broker, value) pairs to a dict by broker name, unless they are malformed."""
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
         for each in filter(None, pairs):
@@ -111,7 +114,7 @@ class BrokerNames:
                 return
 
     def _assign_name(self, term: object) -> object:
-        """Return a string for a structured broker name, remembering it; other values unchanged."""
+        """Return the string that replaces a structured broker name, or any other value as it is."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)

@@ -58,7 +58,7 @@ class Consumers:
         self._read: OrderedDict[tuple[RangeId, int], tuple[int, EventPlace]] = OrderedDict()
 
     def _progress_of(self, range_id: RangeId) -> RangeProgress:
-        """Return a range's progress, adding it if new; past `RANGES`, check and drop the oldest."""
+        """Return a range's progress. Adding a new range may check and evict the oldest one."""
         if range_id not in self._sources:
             self._sources[range_id] = RangeProgress()
             if len(self._sources) > RANGES:

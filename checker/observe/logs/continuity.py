@@ -103,7 +103,7 @@ def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
 
 
 def calls_between(last: Counts, now: Counts, may: UnloggedCalls) -> Counts:
-    """Return by kind how many unlogged calls lie between two events' counts; `inf` if unknown."""
+    """Count the unlogged calls of each kind between two events, with `inf` for unknown."""
     made = {}
     for kind in may.kinds:
         if number := now.get(kind, inf) - last.get(kind, -inf):
@@ -335,7 +335,7 @@ class LastStamps:
         """
 
     def compare_stamp(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Compare `before` with the last logged state; store the counts of unlogged calls.
+        """Check the state `before` a call against the frontend's last logged state.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
@@ -366,7 +366,7 @@ class LastStamps:
     def _mismatches(
         self, event: LogEvent, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
-        """Yield a range's changes that no unlogged call explains; one seal excuses one range.
+        """Yield the changes to a range's state that no unlogged call explains.
 
         The `clause` of each mismatch holds the name of the changed part, not a clause id.
         """
@@ -395,7 +395,7 @@ class LastStamps:
                 yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
     def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
-        """Store the logged state after a call; keep only the `RANGES` ranges added last."""
+        """Keep the state after a call, to compare it with the state before the next one."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
         views, counts = self._views, self._counts

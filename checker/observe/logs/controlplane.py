@@ -157,7 +157,10 @@ class CommandLog:
             self._report.add_impossible(violation)
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
-        """Apply a command; if its reply is wrong, report that if certain, and forget the state."""
+        """Replay a command, and check its logged reply against the reference's.
+
+        After a difference the replayed state is forgotten, because it may be wrong.
+        """
         due = self._apply(command)
         is_due = due == reply or write_reply(due) == write_reply(reply)
         if not is_due and self._repairs and not self._has_all_entries:

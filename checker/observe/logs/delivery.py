@@ -111,7 +111,7 @@ class SegmentAcks(NamedTuple):
     """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
 
     def add(self, new: Top) -> None:
-        """Add an acknowledgement, unless an earlier one reaches as far; drop any it supersedes."""
+        """Add an acknowledgement, keeping only the earliest one that covers each offset."""
         steps = self.steps
         begin = end = bisect_left(steps, new.offset, key=OFFSET)
         if end < len(steps) and steps[end].place.time <= new.place.time:
@@ -143,7 +143,7 @@ class DeliveryChecker:
         self._count = 0
 
     def note_acknowledged(self, segment_id: SegmentId, new: Top) -> None:
-        """[RDG-37] Note an acknowledged or already read offset; keep the last `RECORDS` only."""
+        """[RDG-37] Note that an offset was acknowledged or read, so that pages must not omit it."""
         if (known := self._segments.get(segment_id)) is None:
             known = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
             insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
@@ -152,7 +152,7 @@ class DeliveryChecker:
         if len(self._recent) > RECORDS:
             steps, offset = self._recent.popleft()
             del steps[: min(bisect_left(steps, offset + 1, key=OFFSET), len(steps) - 1)]
-        self._count_and_check()
+        self._advance_window()
 
     def forget_segment(self, segment_id: SegmentId) -> None:
         """Drop a segment that the judge no longer tracks."""
@@ -166,15 +166,15 @@ class DeliveryChecker:
     def note_omission(self, omission: Omission, duty: RangeDuty) -> None:
         """Queue the offsets that a page omits for a later check against the acknowledgements."""
         self._waiting.append((self._count, omission, duty))
-        self._count_and_check()
+        self._advance_window()
 
     def check_remaining(self) -> None:
         """Check each queued interval of offsets that a page omits against the acknowledgements."""
         while self._waiting:
             self._check_omission(*self._waiting.popleft()[1:])
 
-    def _count_and_check(self) -> None:
-        """Count one event; check the oldest queued omission if `WINDOW` events have followed it."""
+    def _advance_window(self) -> None:
+        """Count an event, and check the oldest omission once it has waited `WINDOW` events."""
         self._count += 1
         if self._waiting and self._waiting[0][0] < self._count - WINDOW:
             self._check_omission(*self._waiting.popleft()[1:])
@@ -201,7 +201,10 @@ class DeliveryChecker:
 
 
 def note_omitted(record: Top, omission: Omission, *, is_due: bool) -> bool:
-    """Note a segment's omitted record; return False if an earlier page omitted at least as far."""
+    """Note in a record's segment that a page omitted the record.
+
+    Returns False if an earlier page omitted at least as far, so later segments need no check.
+    """
     # The page that read a record may have failed, or dropped it for its key.
     is_certain = is_due and omission.is_certain and record.place.name not in PAGES
     new = Omitted(record.offset, record.place, omission)

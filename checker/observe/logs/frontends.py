@@ -163,7 +163,7 @@ class FrontendLog:
             self._states = []
 
     def _run_stamped(self, event: LogEvent, call: StampedCall, read: Read | None) -> Outcome:
-        """Run a call from its logged state; return next states, a mismatch, or why undecided."""
+        """Replay a call from the state that its event logs, and return the `Outcome`."""
         if call.documented and event.name not in stamped.PRODUCES:
             return [call.documented]
         seen, front, before, after, op = call.seen, call.front, call.before, call.after, event.name
@@ -271,7 +271,7 @@ class FrontendLog:
             self._states = outcome if is_small else []
 
     def _run_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> Outcome:
-        """Replay a call without logged states; return next states, a mismatch, or why undecided."""
+        """Replay a call from the states that earlier events imply, and return the `Outcome`."""
         op = seen.op
         fronts = [BLANK] if op == "open" else self._states
         if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":

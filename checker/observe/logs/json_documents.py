@@ -48,7 +48,7 @@ class Joiner:
         self._depth = 0
 
     def add_line(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
-        """Add a line; yield finished JSON objects and other text. Raises if an object is huge."""
+        """Take the next line, and yield the JSON objects that it ends and any other text."""
         start = 0
         for token in TOKEN.finditer(raw):
             if token[0] == b"{":

@@ -103,7 +103,7 @@ class Numbering:
             yield event
 
     def _accept_jump(self, event: LogEvent, role: tuple[str, str], known: LastEvent | None) -> bool:
-        """Track an event whose sequence number is not the next one, and report gaps or repeats.
+        """Check an event that may not directly follow its node's last one for gaps and repeats.
 
         Returns False if the event is a duplicate and should be skipped.
         """
@@ -246,7 +246,7 @@ class LogFile:
         return self._apply_mapping(number, raw, found)
 
     def _apply_mapping(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
-        """Return a line's events under any mapping; report doubtful lines, drop a cut-off one."""
+        """Convert a line to events with the mapping, if there is one, and report doubtful lines."""
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.convert_line(found, raw) or [{}]
@@ -330,7 +330,7 @@ class LogFile:
             self._report_flaw("unfit", Exit.UNDETERMINED, self._unfit, said)
 
     def _read_header(self, number: int, line: Line) -> None:
-        """Parse and adopt a header, or raise CommandError. Reports a missing footer before it."""
+        """Begin a new recording with this header. Raises CommandError if the header is invalid."""
         for ours, said in OTHERS.items():
             if line["format"].startswith(ours):
                 raise CommandError(f"{self._name} is {said}")
@@ -345,7 +345,7 @@ class LogFile:
         self._report.note_header(self._header)
 
     def _parse_event(self, number: int, name: str, line: Line) -> LogEvent:
-        """Parse and count an event, update the file's header, and report any flaw of the log."""
+        """Convert a line to a `LogEvent`, and count it as part of the current recording."""
         if self._header is None:
             said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"

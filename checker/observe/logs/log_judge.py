@@ -89,7 +89,7 @@ class EventLogJudge:
         return self._frontends[node].options if node in self._frontends else None
 
     def _catch_malformed(self, take: Callable[[LogEvent], None], event: LogEvent) -> None:
-        """Call `take(event)`; if it is malformed, report that and distrust the node's state."""
+        """Call `take(event)`. Report a malformed event, and treat it as a gap in the log."""
         try:
             take(event)
         except (MalformedError, RecursionError) as error:
@@ -120,7 +120,7 @@ class EventLogJudge:
             self.segments.note_entry(event, vnode, *found)
 
     def _judge_store_event(self, event: LogEvent) -> None:
-        """Judge a store's event, and update its segment's facts; track at most `NODES` stores."""
+        """Judge a store's event, and record what it shows about its segment."""
         node = event.node
         if node not in self._stores:
             self._stores[node] = StoreJudge(self.report, event)
@@ -200,7 +200,7 @@ class EventLogJudge:
             self._collect_answers(event, seen, frontend.duties)
 
     def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
-        """Note a call's time, and which records a refresh or recovery obliges reads to deliver."""
+        """Note which records a frontend must know of after a refresh or a recovery."""
         if seen.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
             for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
@@ -333,7 +333,7 @@ def command_indexes(event: LogEvent) -> Indexes:
 
 
 def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
-    """Return a command's vnode and log index; if unknown, the first vnode and index 0."""
+    """Return the vnode and log index of a command. The index is 0 if either is unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index
@@ -344,11 +344,7 @@ def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tu
 def judge_events(
     events: Iterable[LogEvent], judge: EventLogJudge, beyond: int | None = None
 ) -> None:
-    """Judge the events of a log.
-
-    If `beyond` is given, stop that many events after the first event that no correct node could
-    log.
-    """
+    """Judge a log's events. If `beyond` is set, stop that many after the first impossible one."""
     report = judge.report
     for event in events:
         judge.add_event(event)

@@ -187,7 +187,7 @@ class LogReport:
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
     def _add_violation(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
-        """Count and announce a violation; insert it in `kept`, which holds the earliest `KEPT`."""
+        """Count and announce a violation, and add it to `kept` if it is among the earliest."""
         self.counts[sort] += 1
         insort(kept, found, key=lambda each: each.place)
         del kept[KEPT:]
@@ -195,7 +195,7 @@ class LogReport:
             self.announce(sort, found)
 
     def add_flaw(self, sort: str, code: Exit, text: str) -> None:
-        """Count a flaw of the log; keep the first of each sort, and warn unless its code is OK."""
+        """Count a flaw of the log itself. Only the first of each sort is kept for the report."""
         self.counts[sort] += 1
         if sort not in self.flaws:
             self.flaws[sort] = code, text
@@ -250,7 +250,7 @@ class LogReport:
             yield CheckedShare(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
-        """Return the exit code: 0 needs required checks judged, and no flaw or forbidden harm.
+        """Return the exit code for this report, given which invariants must be fully checked.
 
         By default an invariant is required only if it applied at least once, because a correct log
         may lack some kinds of events, such as heals.
@@ -295,7 +295,7 @@ class LogReport:
         yield said
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
-        """Yield report lines on the checks that were not fully judged, or that are `required`."""
+        """Yield the report's lines on how completely the log allowed each check to be judged."""
         shares = [each for each in self.coverage() if not required or each.law in required]
         harmed = {each.law for each in self.harm}
         passed = [each.law for each in shares if not each.reason and each.law not in harmed]

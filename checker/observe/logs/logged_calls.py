@@ -95,7 +95,10 @@ def reply_json(op: str, reply: object) -> Term:
 
 
 def first_mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Return two JSON values' first difference, or None; ignore unshared keys and placeholders."""
+    """Return the first difference between two JSON values, or None.
+
+    A placeholder matches any shown value. If objects share keys, only those are compared.
+    """
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
     if isinstance(observed, dict) and observed.get("hash") is not None:
@@ -252,7 +255,7 @@ def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behav
 
 
 def injected_answers(seen: LoggedCall) -> Iterator[environment.Injected]:
-    """Yield the logged answers to commands and batches, for a replay; later requests fail."""
+    """Yield the logged answers for a replay to use, and a failure for any further request."""
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -290,7 +293,7 @@ class LoggedStores(ways.PredictionEffects):
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Answer a read from any replica's logged answer, or else record the read and fail.
+        """Answer a read from the logged answers of any replica. Fail it if none covers it.
 
         Records take precedence over an `eof` or a failure.
         """

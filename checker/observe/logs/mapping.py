@@ -150,13 +150,13 @@ class LogMapping:
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def ignores_line(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether `skip` is set and the line is blank or matches it; False for a footer."""
+        """Return whether the mapping's `skip` pattern covers a line. It never covers a footer."""
         return (
             bool(self.skip) and not is_footer(value) and self.ignores(raw.decode(errors="replace"))
         )
 
     def has_unmatched_text(self, value: Line | None, raw: bytes) -> bool:
-        """Whether a line has text that no rule matches, and that may be part of a damaged event."""
+        """Return whether a line has text that no rule matches, which may be a damaged event."""
         if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
             return False
         said = raw.decode(errors="replace").rstrip("\r\n")

@@ -132,7 +132,7 @@ class Segments:
                 facts.starts.add(segment.start_offset)
 
     def facts_of(self, segment_id: SegmentId, time: float) -> SegmentFacts:
-        """Return a segment's facts, adding them if new; if too many, judge and drop the oldest."""
+        """Return a segment's facts. Adding a new segment may judge and evict an old one."""
         facts = self._facts.get(segment_id)
         if facts is None:
             facts = self._facts[segment_id] = SegmentFacts()
@@ -194,7 +194,7 @@ class Segments:
             self._report_or_defer(one, self._facts[one])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
-        """Note that a range's next segment starts at or above `edge`; may forget an old range."""
+        """Note that a range's next segment must start at or above `edge`."""
         self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
         if len(self._edges) > SEGMENTS:
             self._edges.popitem(last=False)
@@ -225,7 +225,7 @@ class Segments:
             del self._edges[one.range_id]  # the control plane forgets that edge too
 
     def _note_topic_deleted(self, event: LogEvent, topic: str) -> None:
-        """Note that a topic and its segments were deleted; warn of records consumers skipped."""
+        """Mark a topic's segments as deleted, and check for records that its consumers missed."""
         self.consumers.check_and_forget(topic)
         for one, facts in self._facts.items():
             if one.range_id.topic == topic:
@@ -271,7 +271,7 @@ class Segments:
     def note_acknowledged(
         self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
     ) -> None:
-        """Record an acknowledged batch that ends at `last`; note a loss if another ended there."""
+        """Record that a frontend acknowledged a batch ending at `last`, and check it for losses."""
         facts, place = self.facts_of(segment_id, event.until), event.place
         self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
@@ -307,7 +307,7 @@ class Segments:
                 facts.unanswered = read.offset, event.place
 
     def note_read(self, event: LogEvent, read: ReadEffect, records: tuple[Record, ...]) -> None:
-        """Record that a store returned records for a page, and count them as acknowledged."""
+        """Record that a page read these records from a store, so later pages must not omit them."""
         facts, place = self.facts_of(read.segment, event.until), event.place
         taken = facts.appended.get(read.primary)
         if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.place.time:
@@ -320,7 +320,7 @@ class Segments:
             self.delivery.note_acknowledged(read.segment, Top(*last, facts))
 
     def _batch_ending_at(self, segment_id: SegmentId, last: int) -> LoggedBatch:
-        """Return the batch ending at `last`, adding it if new; past `CLAIMS`, drop the oldest."""
+        """Return what is logged of the batch that ends at `last`, adding an entry if it is new."""
         if len(self._batches) > CLAIMS:
             self._batches.popitem(last=False)
         return self._batches.setdefault((segment_id, last), LoggedBatch())
@@ -355,7 +355,10 @@ class Segments:
         self.decide_claims()
 
     def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
-        """Return the events that support an answer; the answer's own if its append is unknown."""
+        """Return the events in which a store gave the answer that `claim` reports.
+
+        If a store reached the offset by an unknown append, the claim's own event is returned.
+        """
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
@@ -521,11 +524,7 @@ class Segments:
         return ""
 
     def _may_be_copied_back(self, facts: SegmentFacts) -> bool:
-        """Return whether a repair after the end of the log may still restore a dropped segment.
-
-        That is possible if the log of one of its replicas is cut off, and another store may have a
-        copy.
-        """
+        """Return whether a heal after the end of a cut-off log may restore a dropped segment."""
         for last in (self._stores[each].last for each in facts.listed if each in self._stores):
             if last.header.is_ended or last.until >= facts.latest + STALE:
                 continue
@@ -546,7 +545,7 @@ class Segments:
         return own if is_apart else last
 
     def _judge_losses(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
-        """Judge and report if a segment lost acknowledged records; if not, judge the pages read."""
+        """Give the final verdict on whether a segment lost records, or pages omitted them."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)

@@ -112,7 +112,7 @@ def none_if_malformed(work: Callable[..., Value], *given: object) -> Value | Non
 
 
 def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend | None:
-    """Replay a call on the reference from its logged state; set `call.options` for a produce.
+    """Replay a call on the reference, using only the state that its own event logs.
 
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
     if it does not, or if the call depends on earlier events.

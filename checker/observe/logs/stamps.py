@@ -216,7 +216,7 @@ def required_topics(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
 
 
 def required_ranges(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
-    """Return the ranges of the `named` ids; for a read of history, also their ancestors."""
+    """Return the ranges that a call's logged states must include, given the ids that it names."""
     ranges = set(map(log_format.range_of, named))
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):

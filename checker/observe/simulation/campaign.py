@@ -106,7 +106,7 @@ def harm_kinds(run: SeedRun) -> set[str]:
 
 
 def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
-    """Return a run's first harm that the reference avoids, else its worse service, else None.
+    """Return a harm to clients that the reference avoids on the same schedule, or None.
 
     Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
     out, the reference replays the run `controls` more times with slightly different timing, and
@@ -126,9 +126,9 @@ def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
 
 
 def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
-    """Return a harm if the first request to differ from `twin` is worse, and follows a mismatch.
+    """Return a harm if a run's mismatch made it serve a request worse than the reference did.
 
-    `twin` is the same schedule, played by the reference.
+    `twin` is the reference's run of the same schedule. Only the first request that differs counts.
     """
     served = Clients(twin).served
     pairs = [
@@ -154,7 +154,7 @@ def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
 
 
 def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
-    """Return findings whose remedy, on all frontends, ends a harm of the unrepaired reference."""
+    """Return the findings whose remedy removes this harm when the reference replays the run."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
     for op, several in remedied_calls().items():
         for each in several:
@@ -191,7 +191,7 @@ class ParentSeed:
 
 
 def percent_before_mismatch(run: SeedRun) -> int:
-    """Return the percentage (1 to 95) of actions begun before a run's mismatch; 0 if none."""
+    """Return how far a run got before its mismatch, in percent of its actions, or 0 without one."""
     if run.departure is None:
         return 0
     time, actions = run.steps[run.departure.step].time, run.schedule.actions
@@ -344,7 +344,7 @@ class Campaign:
     def _reproduce(
         self, failure: SeedFailure, schedule: Schedule, *, needs_steps: bool = False
     ) -> SeedFailure | None:
-        """Play a schedule; return its failure if cause and harm equal `failure`'s, else None."""
+        """Play `schedule`, and return its failure if it fails in the same way as `failure`."""
         wanted = failure.harm
         run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
         if failure_signature(run) != failure_signature(failure.run):

@@ -135,7 +135,7 @@ class Clients:
                 self._log_outcome(what, outcome, request.is_ok)
 
     def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
-        """Record the outcome of a range's read, and its page requests if `fact.has_skips`."""
+        """Record a consumer's read of a range. Only reads that report skips enter the history."""
         client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
         stream, cursor = key_text(got.range_id), got.asked
         final = {"frontend": self._name, **({"final": True} if self._is_final else {})}

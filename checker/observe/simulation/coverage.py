@@ -48,7 +48,7 @@ def first_match_test(node: ast.AST) -> ast.If | None:
 def insert_markers(
     function: ast.FunctionDef, file: str, lines: list[str], found: list[CoveragePoint]
 ) -> None:
-    """Insert a marker at a function's entry and in each branch; append its point to `found`."""
+    """Add coverage markers to a function and its branches, and list their points in `found`."""
 
     def marker(line: int, way: str, cited: str = "") -> ast.expr:
         """Register a point of coverage, and return the call that marks it as reached."""
@@ -145,7 +145,7 @@ class ReferenceCoverage:
             self.begin_call()
 
     def begin_call(self) -> None:
-        """Start a frontend's call; earlier branches count as reached, but not by this call."""
+        """Begin to collect the branches that a frontend's next call takes."""
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()
@@ -192,5 +192,5 @@ class ReferenceCoverage:
 
     @property
     def score(self) -> int:
-        """A score: 100 per branch, 10 per set of branches a call took, 1 per 10 clause pairs."""
+        """A number that grows with coverage, by which a campaign prefers some seeds to others."""
         return 100 * len(self.reached) + 10 * len(self._paths) + self.pairs // 10

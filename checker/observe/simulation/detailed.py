@@ -120,7 +120,7 @@ class DetailedSimulation(Simulation):
         return own
 
     def emit(self, happening: Happening) -> None:
-        """Handle a happening; also buffer it if it is a command, a reply or a store's change."""
+        """Handle a happening, and keep commands, replies and store changes for `flush_changes`."""
         super().emit(happening)
         if isinstance(happening, Applied | Replied | Copied):
             self.happenings.append(happening)

@@ -95,10 +95,7 @@ def event_log_lines(
 
 
 def placement_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
-    """Yield the field `options` for each produce that chooses a new segment's replicas.
-
-    Each comes with the Python `id` of that produce's step.
-    """
+    """Yield (`id(step)`, the field `options`) for each produce that places a new segment."""
     given: dict[str, dict[str, Any]] = {}
     for step in (each for each in run.steps if isinstance(each, CallRecord)):
         held = given.get(step.node)
@@ -174,9 +171,9 @@ def encode_effect(one: run_types.Exchanged) -> Line:
 
 
 def stamp_fields(step: CallRecord, event: Line) -> Line:
-    """Return the fields `before` and, if changed, `after`; add views to the effects in `event`.
+    """Return the logged states (`before`, `after`) of a call, if the implementation shows them.
 
-    They are given only if the implementation reports its state.
+    The views that came with the answers to commands are added to the effects in `event`.
     """
     if step.before is None or step.after is None:
         return {}

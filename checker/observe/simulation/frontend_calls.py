@@ -146,7 +146,7 @@ class SimulatedFrontend:
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Callbacks, read: PlaneSnapshot | None
     ) -> Answered:
-        """Make and record an unjudged call of the reference's own code; raise if it crashes."""
+        """Make and record a call that runs the reference's own code, and so needs no judging."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = ClusterEffects(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
@@ -171,7 +171,7 @@ class SimulatedFrontend:
     def _resume_judging(
         self, run: run_types.SeedRun, op: str, before: list[Frontend], made: CallOutput
     ) -> None:
-        """Reset the allowed states after a known failure; note if no state is reported."""
+        """Let judging go on after a known failure, or note in the run why it cannot."""
         if CALLS[op].is_query or isinstance(made.reply, Crashed):
             self.allowed = before
         elif made.front is not None and self.member.is_local:
@@ -196,9 +196,9 @@ class SimulatedFrontend:
     def _frontend_after(
         self, host: Host, op: str, front: Frontend, args: Arguments, made: CallOutput
     ) -> Frontend:
-        """Build this frontend's `Frontend` value after a call; may call `metadata` for its view.
+        """Return the `Frontend` with which the simulated cluster goes on after a call.
 
-        It has the implementation's view and options.
+        If the implementation hides its state, this may ask it for its view with `metadata`.
         """
         if CALLS[op].is_query:
             return front
@@ -220,7 +220,7 @@ class SimulatedFrontend:
     def _judge(
         self, run: run_types.SeedRun, called: CallRecord, made: CallOutput, authorities: list[View]
     ) -> Mismatch | None:
-        """Return a call's mismatch, None if fine or unjudged; update the possible states."""
+        """Judge a call, update the frontend's allowed states, and return any mismatch."""
         op, comparison, mode = called.op, self.member.comparison, run.begun.mode
         fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
         if not fronts or run.departure:
@@ -268,7 +268,7 @@ class SimulatedFrontend:
 def args_and_view_log(
     args: Arguments, read: PlaneSnapshot | None, now: environment.Backend
 ) -> tuple[Arguments, LoggedView]:
-    """Return a call's arguments and its view's log; without `read`, the view comes from `now`.
+    """Return a call's arguments, and the log of commands that builds the view among them.
 
     This is for adapters that accept a view only as such a log of commands. No log builds a view
     that a caller has mixed from two reads (REP-2), so the current control plane replaces such a

@@ -21,9 +21,9 @@ UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "v
 
 
 def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]:
-    """Describe a run (its audit only if harm was found); unless `is_whole`, end at its mismatch.
+    """Yield the lines that describe a run. Unless `is_whole`, they end at its mismatch.
 
-    After the faults end, only new segments, appends and each distinct read result are listed.
+    The audit is included only if harm was found, and then only its writes and distinct reads.
     """
     wrong = -1 if run.departure is None else run.departure.step
     is_calm, pages, notes = False, set(), Clients(run).notes
@@ -75,7 +75,7 @@ def step_in_words(step: run_types.Step) -> str:
 
 
 def store_step_in_words(step: run_types.StoreStep) -> str:
-    """Describe a store's append, fence, drop or copy in a line; empty for a copy with records."""
+    """Describe a store's step in one line. Return an empty string for a replicated batch."""
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
         if isinstance(step.reply, Refusal):

@@ -32,7 +32,7 @@ They change nothing, and neither clients nor stores see their replies.
 def _case_of_steps(
     run: SeedRun, heading: Heading, played: Iterable[RunStep], *, has_replicas: bool
 ) -> CallCase:
-    """Convert the `played` steps to a case of calls, up to any that a case cannot express."""
+    """Convert the `played` steps to a case, stopping at the first that it cannot express."""
     world, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
     is_bound = any(each.event.call == "bind_topic_policy" for each in run.events)
@@ -76,7 +76,7 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
 
 
 def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
-    """Yield the events that replace `event` if `node` is the only frontend; none for a query.
+    """Yield the events that replace `event` in a case where `node` is the only frontend.
 
     Another frontend's call is reduced to its commands and appends.
     """

@@ -128,7 +128,7 @@ def draw_actions(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Act
 
 
 def _weighted_acts(kind: str, faults: set[str]) -> list[str]:
-    """List the names of a kind's acts that `faults` allows; searched acts appear three times."""
+    """List the acts of a kind that `faults` allows, repeating those to be drawn more often."""
     return [
         name
         for name, act in sorted(ACTS.items())

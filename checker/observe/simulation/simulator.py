@@ -198,7 +198,7 @@ class Simulation(Traced):
         return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
 
     def begin(self, action: Action) -> None:
-        """Begin a random line of the action's act, if any; a defensive move may list no broker."""
+        """Begin a scheduled action with arguments drawn from its seed, if it is possible now."""
         self._dice, now = Dice(action.seed), self.situation()
         offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
         is_defensive = action.name == "move_segment" and self.run.schedule.shape.is_defensive
@@ -226,7 +226,7 @@ class Simulation(Traced):
             self.run_lines(f"{move} nobody", f"{name} refreshes", f"{move} {replicas}")
 
     def _may_begin(self, name: str, now: Situation) -> bool:
-        """Return False for an act that the frontends cannot follow, or that slows a long run."""
+        """Return whether the frontends support an act, and it is not too costly to run now."""
         kind = ACTS[name].kind
         if name == "move_topic":  # a frontend with its own hash would look for it elsewhere
             return self.setup.options.position_fun is BLANK.options.position_fun
@@ -292,7 +292,7 @@ class Simulation(Traced):
 
     def _draw_delay(self) -> int:
         """Draw a message's delay in milliseconds; a long one is recorded as a disturbance."""
-        if not self._is_hit("delay", 2):
+        if not self._draw_fault("delay", 2):
             return self._dice.pick(range(1, 7))
         self.report_disruption()
         return self._dice.pick(range(1, 251))
@@ -304,7 +304,7 @@ class Simulation(Traced):
             self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1))
 
     def _fire_timer(self, name: str, rung: int) -> None:
-        """Retry a frontend's held produces; reset the timers if fewer than `RINGS` tries ran."""
+        """Retry a frontend's held produces, and restart the timers unless no try is left."""
         self.step(Task(producing.release.__name__, name, ()))
         self._timers.remove(name)
         if rung < RINGS:
@@ -331,10 +331,7 @@ class Simulation(Traced):
             super().report_copy_counts()
 
     def report(self, fact: Fact) -> None:
-        """Queue a fact for the checker of client guarantees; drop a `Checked` that holds.
-
-        Reads are judged only if their costly check is due.
-        """
+        """Queue a fact for `judge`. A consumer's reads are costly, so not all are judged."""
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
@@ -346,14 +343,14 @@ class Simulation(Traced):
 
     # Faults
 
-    def _is_hit(self, fault: str, times: float) -> bool:
+    def _draw_fault(self, fault: str, times: float) -> bool:
         """Draw whether `fault` strikes, at `times` the usual rate; the action must allow it."""
         is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
         return is_hit and self._action is not None and fault in self._action.faults
 
     def injects_fault(self, kind: str, phrase: str) -> bool:
         """Decide at random whether a fault happens; if so, add it to the run's description."""
-        if self.is_whole or kind not in CHANCES or not self._is_hit(*CHANCES[kind]):
+        if self.is_whole or kind not in CHANCES or not self._draw_fault(*CHANCES[kind]):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
             return False
@@ -390,7 +387,7 @@ class Simulation(Traced):
         """Do nothing; this hook is called after the tasks of each step."""
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
-        """Take the pending facts and record the guarantees and repairs that step `words` breaks."""
+        """Check the queued facts for broken guarantees and repairs. `words` describes the step."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return

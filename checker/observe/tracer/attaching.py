@@ -90,7 +90,10 @@ class Relay:
                 left = left[self._outgoing.write(left) :]
 
     def receive(self) -> tuple[str, bytes] | None:
-        """Return the next (type, payload); None after `POLL_SECONDS`; type `no_relay` at EOF."""
+        """Return the relay's next message as (type, payload), or None if none comes in time.
+
+        If the relay has ended, the type is `no_relay` and the payload is the first line it printed.
+        """
         if not select.select([self._incoming], [], [], POLL_SECONDS)[0]:
             return None
         try:

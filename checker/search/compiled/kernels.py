@@ -568,10 +568,7 @@ def candidate_slot(seen: int, place: int, last: int, tag: int) -> int:
 
 
 def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> int:
-    """Look a state up in the visited set, and return -1 if it is there.
-
-    Otherwise return the free position in the hash index where it belongs.
-    """
+    """Return the free index position for a new state, or -1 if the visited set has the state."""
     tag = tag_of(mixed, last)
     while True:
         entry = load_half(seen, place)

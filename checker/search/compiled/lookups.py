@@ -293,7 +293,7 @@ class ResultCache:
             self.grow(context)
 
     def evaluate_keys(self, count: int) -> None:
-        """Store the outcomes of `count` new keys; raise LayoutFullError if an id is too wide."""
+        """Evaluate and cache `count` new keys. Raises LayoutFullError if a value id is too wide."""
         words, stride = self.layout.words, self.layout.words + 2
         flat, answer = self._keys.view[: count * stride].tolist(), self.answers.evaluate
         made, entries, start, most = list[int](), [], self._outcome_count, self.most

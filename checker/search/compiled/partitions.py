@@ -190,7 +190,7 @@ class Partition:
                 self._grow(machine)
 
     def limit_pass_size(self, size: int) -> None:
-        """Aim at `size` bytes of the hash index per insertion pass, with at most 1,024 passes."""
+        """Divide insertions into passes that each touch about `size` bytes of the hash index."""
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.index_bytes // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
@@ -339,10 +339,7 @@ class RamBudget:
             self._first_bits = max(FIRST_BITS, bits)
 
     def new_partitions(self, words: int, rows: int) -> list[Partition]:
-        """Return the two empty halves of a visited set that is expected to hold `rows` states.
-
-        They are backed by files if memory is short.
-        """
+        """Return an empty visited set for about `rows` states, in files if memory is short."""
         partitions = [Partition(words, self._first_bits) for _ in range(PARTITIONS)]
         if self.folder is None:
             return partitions
@@ -368,11 +365,7 @@ class RamBudget:
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
     def make_room_or_stop(self, partitions: Sequence[Partition], rows: int) -> StopReason | None:
-        """Move states to files if needed; return why the search must stop, or None to go on.
-
-        If memory is short, the visited states are first moved to files. `rows` is the most states
-        that will be added before the next call.
-        """
+        """Make room for `rows` more states, in files if allowed, or return why the search stops."""
         if self.folder is None:
             needed = resident_bytes() + sum(
                 partition.index_growth(rows) for partition in partitions
@@ -428,7 +421,7 @@ def memory_allowed(root: Path = Path("/")) -> int:
 
 
 def spill_folder(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
-    """Return the spill folder: `asked`, else preferably one on disk. Warn if it is in memory."""
+    """Choose the folder for states that do not fit in memory, and warn if it is a RAM disk."""
     if asked is not None:
         folder = asked
     else:

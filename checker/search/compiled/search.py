@@ -210,7 +210,7 @@ class Compiled:
             self._say(disk_full_text(self._budget.folder, error))
 
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
-        """Check states `firsts` to `ends`, record goals and violations; True if any violation."""
+        """Check invariants and goals on these states, and return whether an invariant is broken."""
         self.judges.stop_costly_counts()
         laws = len(self.asked.laws)
         while firsts != ends:
@@ -283,7 +283,7 @@ class Compiled:
         if self.states > LARGE and not self._is_regrouped:
             self._regroup()
         while self._firsts != self._to:
-            self.stopped_by = self.limits.passed(self.states) or self._memory_stop_reason()
+            self.stopped_by = self.limits.passed(self.states) or self._spill_or_stop()
             if self.stopped_by is not None:
                 return self._end_unfinished()
             self._report_progress(sum(self._to) - sum(self.bounds[-1]))
@@ -334,8 +334,8 @@ class Compiled:
         if self._warn is not None:
             self._warn(what)
 
-    def _memory_stop_reason(self) -> str | None:
-        """Spill states if needed; if the search must stop, warn and return `memory` or `disk`."""
+    def _spill_or_stop(self) -> str | None:
+        """Make room for another round, or warn and return what ran out: `memory` or `disk`."""
         stop = self._budget.make_room_or_stop(self.partitions, PARTITIONS * self._room)
         if stop is None:
             return None
@@ -487,7 +487,7 @@ class Compiled:
         )
 
     def resume_from(self, place: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
-        """Restore a checkpoint; return False if a rule's result differs or an invariant breaks."""
+        """Restore the search from a checkpoint. Return False if the model no longer fits it."""
         if not self._rules.repeat_calls(calls) or self._rules.checksum() != place.answer_sum:
             return False
         self._change_layout(place.layout)

@@ -54,7 +54,10 @@ class G1Session(sessions.DemoSession):
         return {"count": len(records)}
 
     async def _fetch(self, asked: Fields) -> Fields:
-        """Answer a fetch, waiting up to `wait_ms` for records; a member's cursor is ignored."""
+        """Answer a fetch with the next page, waiting up to `wait_ms` for records.
+
+        A group member reads from its group's committed position, whatever cursor it sends.
+        """
         is_member = asked["group"] is not None and asked["member"] is not None
         if asked["cursor"] is not None and not is_member:
             positions = _require_positions(asked)
@@ -76,7 +79,7 @@ class G1Session(sessions.DemoSession):
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
     def _read_page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
-        """Read a page from each active range; a group member joins, and reads only its own.
+        """Read a page from the active ranges. A member joins its group and reads only its share.
 
         The returned cursor keeps the positions of ranges that were split or merged.
         """
@@ -108,7 +111,7 @@ class G1Session(sessions.DemoSession):
         return {}
 
     async def _subscribe(self, asked: Fields) -> None:
-        """Give a subscriber its window, up to a cap, as credit, and start to push pages to it."""
+        """Start pushing pages to a subscriber, whose window limits the unacknowledged records."""
         self._credit = min(asked["window"] or sessions.DEFAULT_PAGE, sessions.LARGEST_WINDOW)
         self.start_task(self._push_pages(asked, self.correlation))
 

@@ -139,11 +139,7 @@ class G3Session(DemoSession):
         return is_own and self._listed_range(range_id).state is State.ACTIVE
 
     def _requested_range(self, asked: Fields) -> RangeId:
-        """Return the range that a request names.
-
-        Raises RequestError if the client's routing table is stale, or this node does not serve the
-        range.
-        """
+        """Return the requested range. Raises RequestError if the client's route is out of date."""
         if asked["routes_version"] != self._routing_table(asked)["version"]:
             raise RequestError("stale_routes")
         range_id = RangeId(sessions.topic_of(asked), Sequence(asked["range"]))
@@ -199,7 +195,7 @@ class G3Session(DemoSession):
         return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
 
     async def _append(self, asked: Fields) -> None:
-        """Start to produce an append's batch, or refuse it; a wrong sequence ends the stream."""
+        """Start to store a producer's next batch. One that is out of sequence ends the stream."""
         number, sequence = asked["stream"], asked["sequence"]
         await self._end_if_moved(number)
         if not isinstance(stream := self._streams.get(number), Producer):
@@ -235,7 +231,7 @@ class G3Session(DemoSession):
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
-        """Await an append and acknowledge in order; end the stream after a move or a roll."""
+        """Wait for an append's result, and acknowledge the finished appends in sequence order."""
         stream.ended[sequence], errors = await answer, []
         await self.wait_while_paused()
         while stream.answered in stream.ended:
@@ -328,7 +324,7 @@ class G3Session(DemoSession):
         return {"page": await self.long_poll(asked["wait_ms"], poll)}
 
     async def _open_consume(self, asked: Fields) -> Fields:
-        """Open a consumer stream, its window capped at `LARGEST_WINDOW`, and start its pushes."""
+        """Open a consumer stream on a range, and start pushing pages to it."""
         range_id, number = self._requested_range(asked), next(self._numbers)
         cursor = self._start_cursor(range_id, asked)
         stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
@@ -383,7 +379,7 @@ class G3Session(DemoSession):
         return await self._join_group(asked)
 
     async def _commit(self, asked: Fields) -> Fields:
-        """Record a member's positions and heartbeat; RequestError unless it holds the ranges."""
+        """Commit a group member's positions. Raises RequestError unless it holds their ranges."""
         group, active = self.group_of(asked)
         member, topic = asked["member"] or "", sessions.topic_of(asked)
         tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}

@@ -101,7 +101,7 @@ class RunningCluster(Cluster):
         self._run_task(Task(act.__name__, front, given))
 
     def _run_task(self, task: Task) -> None:
-        """Run a task and send its messages; postpone it if halted; store any error in `crash`."""
+        """Run a task, or postpone it while its node is halted. An exception ends up in `crash`."""
         if self.crash.done():
             return
         if task.incarnation is not None and task.front in self.halted and task.name not in ARRIVING:
@@ -202,7 +202,7 @@ class RunningCluster(Cluster):
         self._flush_and_raise_if_refused(reply)
 
     def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
-        """Tag the records with serials and produce them; the future gets the error text or ""."""
+        """Start a produce, and return a future for its error message, which is empty on success."""
         request = OpenProduce(len(records), asyncio.get_running_loop().create_future())
         numbered = []
         for each in records:

@@ -160,7 +160,7 @@ class DemoSession:
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Repeat `look` until it gives records, for `wait_ms` (at most 30 s); return its page."""
+        """Poll `look` until its page has records or the wait is over, and return that page."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
