@@ -68,7 +68,7 @@ def _command_contexts(parent: click.Context, name: str) -> Iterator[click.Contex
 
 
 def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]:
-    """Yield a command's usage, help and options; for an alias or `shared` rows, just a link."""
+    """Yield the manual's section on a command, with a link in place of the `shared` options."""
     command, name = context.command, context.command_path.removeprefix(f"{PROGRAM} ")
     yield f"### {name}\n"
     if " " in name and cli.get_command(context, context.info_name or "") is command:

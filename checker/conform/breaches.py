@@ -52,10 +52,7 @@ Clauses = Iterator[str]
 def with_specific_clause(
     finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
-    """Return the mismatch with a more specific clause, if the state before the call gives one.
-
-    `args` and `reply` are also taken into account.
-    """
+    """Return the mismatch with a more specific clause, if the call and its prior state give one."""
     if finding.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
         return finding
     whole = next(iter(finding.allowed), ABSENT), finding.observed
@@ -66,7 +63,7 @@ def with_specific_clause(
 
 
 def _general_clauses(it: MismatchContext) -> Clauses:
-    """Yield ROL-3 for a seal from a call that must not seal; RNG-12 for a range's wrong parents."""
+    """Yield the clauses that a mismatch may break whichever call it occurs in."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
     if is_seal and it.finding.op not in sealing:
@@ -218,8 +215,7 @@ def _missed_record_clauses(
 ) -> Clauses:
     """Yield the clauses that explain why a read missed the record at the offset `missed`.
 
-    That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap between
-    segments.
+    That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap.
     """
     start = it.args.get("offset", _cursor_or_start(it.args.get("cursor")).offset)
     stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])

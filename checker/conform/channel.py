@@ -86,7 +86,7 @@ class InProcess:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Return the adapter's reply; raise ChannelError on a crash, no reply or a bad request."""
+        """Pass a message to the adapter, answer its requests, and return its reply."""
         asked = 0
 
         def ask(effect: Message) -> Message:
@@ -118,9 +118,9 @@ class InProcess:
 
 
 def reuse_expected(message: Message, due: DueFun | None) -> Message:
-    """Return the expected message object if `message` equals it, else `message`.
+    """Return the expected message object if it equals `message`, so that `is` can recognise it.
 
-    Note that Python treats 1 as equal to True.
+    Otherwise return `message`. Note that Python treats 1 as equal to True.
     """
     expected = None if due is None else due()
     return expected.message if expected is not None and expected.message == message else message

@@ -32,10 +32,9 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 
 
 def find_shared_defects(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
-    """Map failure causes to the seeded defects that reproduce them, given 2 to `MOST` causes.
+    """Map failure causes to the seeded defects that reproduce two or more of them.
 
-    The defect that explains the most causes is chosen first. A defect that explains only one cause
-    is left out, because it adds no information.
+    The defect that explains the most is chosen first. Above `MOST` causes, none is tried.
     """
     runs = shortest_runs(results)
     if not 1 < len(runs) <= MOST:

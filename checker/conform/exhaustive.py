@@ -134,7 +134,7 @@ class ScopeCalls:
 
 @cache
 def collect_calls(scope: str) -> ScopeCalls:
-    """Search a scope; return the distinct calls of its frontends, except `open` and `journal`."""
+    """Search a scope, and return the distinct frontend calls in it that can become test cases."""
     found: dict[Transition, None] = {}
     policies: dict[PolicyName, TopicPolicy] = {}
 

@@ -139,7 +139,7 @@ Outside answers come from the control plane and from the stores.
 def produce_with_defect(
     fault: Function, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run `produce`; if it answers `Failed`, let `fault` change the frontend for each batch."""
+    """Run `produce`, and let a defect change the frontend if an append fails."""
     produced, reply = OPERATIONS["produce"].run(front, args, effects)
     groups = producing.route(front, args["topic"], args["records"])
     if isinstance(reply, replies.Failed) and not isinstance(groups, replies.Refusal):

@@ -42,7 +42,7 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Run the call `op` by `inner`; keep the views its commands got, even if it fails."""
+    """[REP-1] Run a call, and keep the views that its commands returned even if the call fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.callbacks].index("command")
 
@@ -234,7 +234,7 @@ def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
 
 
 def clamp_durable_ends(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Run the call `op` by `inner`; then cap each range's acknowledged end at its next offset."""
+    """Run a call, then lower each range's acknowledged end to at most its next offset."""
     after, reply = CALLS[op].split_result(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}

@@ -24,11 +24,7 @@ def command_log(view: View) -> LoggedView | None:
 
 
 def metadata_commands(found: Metadata) -> Iterator[Timed]:
-    """Yield the commands that rebuild this metadata on an empty control plane.
-
-    They create each topic with its ranges and segments. Then they add commits, seal topics and
-    begin migrations.
-    """
+    """Yield the commands that rebuild this metadata on an empty control plane."""
     for name, topic in sorted(found.topics.items()):
         yield commands.CreateTopic(name, topic.keyspace_size.bit_length() - 1), None
         yield from topic_commands(found, name)

@@ -88,7 +88,7 @@ class Oracles:
         return found
 
     def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
-        """Note a hash as needed and return the adapter's answer; raise UnaskedError if none."""
+        """Return the adapter's result for a hash, and note its use. Raises UnaskedError."""
         self._needed[question] = None
         self._refresh_answer(question)
         if question not in self._known:
@@ -139,10 +139,9 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def begin_run(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Begin a run on these frontends; return three objects that use the adapter's hashing.
+        """Begin a run with these brokers, and return what predicts it with the adapter's hashes.
 
-        That is the cache of the adapter's answers, an unopened frontend that uses it, and the
-        function that predicts a call.
+        That is the cache of its answers, an unopened frontend, and the function to predict a call.
         """
         if not self._is_asked:
             return Oracles(universe), BLANK, ways.predict

@@ -147,7 +147,7 @@ def send_next(
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
-    """Send a worker the scenario at the next index in `places`, if any; note that in `busy`."""
+    """Send the next scenario to a worker and mark it as busy, unless none is left."""
     place = next(places, None)
     if place is not None:
         try:

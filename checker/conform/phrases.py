@@ -57,7 +57,7 @@ def in_words(one: object) -> str:
 
 
 def format_compactly(one: object) -> str | None:
-    """Format a record, batch, command, or reply with records or a page; otherwise return None."""
+    """Return the short form of a value such as a record or a command; None if it has none."""
     match one:
         case Record():
             return format_records([one])
@@ -111,7 +111,7 @@ def format_for_report(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911
 
 
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
-    """Format a produce, read, roll or tuple reply. `Ok` gives "", and any other reply None."""
+    """Return a reply in brief, which is empty for `Ok`; None if its kind has no short form."""
     if isinstance(reply, Planned):
         return ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
     if isinstance(reply, Produced):

@@ -68,7 +68,7 @@ class Streams:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Send a message, answer effects up to a limit; return the reply or raise ChannelError."""
+        """Send a message, answer the adapter's requests, and return its reply."""
         asked = 0
         while True:
             if self._buffer:
@@ -153,7 +153,7 @@ class Streams:
             raise ChannelError("error/timeout", self._timeout_message())
 
     def _read_chunk(self) -> bool:
-        """Read a chunk, if one is ready, into the buffer; return False on end or read error."""
+        """Buffer any output that is ready, and return whether the stream is still open."""
         try:
             chunk = os.read(self._read_from, CHUNK)
         except BlockingIOError:
@@ -335,7 +335,7 @@ class Program:
         return self._streams.stderr_tail()
 
     def close(self) -> None:
-        """Close the streams and stop the child; with a grace period, send `bye` and wait first."""
+        """Close the streams and stop the adapter, after a `bye` if it has a grace period."""
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
                 self._streams.send_without_reply(BYE)

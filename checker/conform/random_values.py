@@ -98,7 +98,10 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return a frontend's view, else the control plane or, in `memory` mode, the first view."""
+        """Return the metadata in the view of frontend `broker`, or by default the true metadata.
+
+        In `memory` mode, the first frontend's view takes the place of the control plane.
+        """
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
@@ -192,10 +195,7 @@ class Walker:
         }
 
     def draw_roll(self, broker: str) -> vocabulary.Roll:
-        """Pick a random roll (closing of a segment) for frontend `broker`, usually a due one.
-
-        Otherwise the roll is for the segment that the frontend appends to, or for any other.
-        """
+        """Pick a random roll for the frontend `broker`, usually one that is due."""
         front = self._fronts[broker]
         owed = rolling.due_rolls(front)
         if owed and self.mostly():

@@ -214,9 +214,9 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return any recording beside `path`, else `path`. If `is_named`, prefer a case of calls.
+    """Return the file to play for `path`: itself, or the recording that is saved beside it.
 
-    `findings --out` writes such a recording beside each case file.
+    A case of calls is played itself, except for a `.calls.toml` that the user did not name.
     """
     stem = path.stem if is_named else path.stem.removesuffix(".calls")
     recording = path.with_name(stem + RECORDED)

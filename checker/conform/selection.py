@@ -62,7 +62,7 @@ class ConformSettings:
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available_scenarios(self) -> list[Scenario]:
-        """Return the user's scenarios; without any, the shipped ones, walks and repair probes."""
+        """Return the scenarios to select from: the user's files, or else the built-in ones."""
         profiles = profiles_named(self.profiles)
         try:
             known = list(read_scenarios(self.files))
@@ -88,9 +88,9 @@ class ConformSettings:
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
     def select(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """Return the scenarios that `--only` and `--profile` select; some get `may_be_tamed`.
+        """Return the scenarios that `--only` and `--profile` select.
 
-        A scenario without any call is kept, so that the report can point it out.
+        Without the defensive profile, the built-in ones may be played without unrealistic inputs.
         """
         wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
         has_others = {*self.profiles} != {DEFENSIVE}
@@ -120,7 +120,7 @@ def load_known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
-    """Return the named profiles, or else all; ignore `DEFENSIVE`. Raise CommandError if unknown."""
+    """Return the profiles of calls among `names`, or all if there is none. Raises CommandError."""
     names = [each for each in names if each != DEFENSIVE]
     for name in names:
         if name not in PROFILES:

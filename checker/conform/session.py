@@ -163,7 +163,7 @@ class AdapterSession:
         return self._judge_state(step.broker, "load")
 
     def _play_fork(self, step: Fork) -> CallMismatch | None:
-        """Copy a frontend under a new name, unless shrinking removed the source; return None."""
+        """Copy a frontend under a new name, unless the source's state is unknown."""
         if step.source in self._branches:
             message = messages.fork_message(self._next_id(), step.broker, step.source)
             self._check_message(self._channel.exchange(message), "ready")

@@ -35,7 +35,7 @@ class StepShrinker(Generic[Item]):
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
     def still_fails(self, steps: Sequence[Item]) -> bool:
-        """Return whether a run fails, with caching; False for a new run if no trials are left."""
+        """Return whether a run fails. With no trials left, an untried run counts as passing."""
         run, key = tuple(steps), tuple(map(id, steps))
         if key not in self._tried:
             if self.left <= 0:

@@ -175,7 +175,7 @@ class Bench:
         self._stop_adapter()
 
     def _ensure_started(self) -> tuple[Channel, Welcome]:
-        """Return the channel and `Welcome`. Starting may raise StartError or ChannelError."""
+        """Start the adapter unless it is running, and return its channel and its `Welcome`."""
         if self._channel is None:
             if self.restarts > self.limits.restarts:
                 said = f"the adapter was started {self.restarts} times, and had to be again"
@@ -305,7 +305,7 @@ class Trial:
         return first
 
     def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, citing the repair that its probe tests or whose lack caused it."""
+        """Return the mismatch, with the clause of a repair if the lack of that explains it."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -398,7 +398,7 @@ class Trial:
             steps = without_failing_step(steps, found)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
-        """Replay a failure to find the highest level it passes, or None; assume that L0 passes."""
+        """Replay a failed scenario at lower levels, and return the highest that passes, if any."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":

@@ -105,10 +105,9 @@ def call_variants(
     world: Backend,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
-    """Yield the ways a frontend with these repairs may execute a call; some kinds are capped.
+    """Yield the ways in which a frontend with these repairs may execute a call.
 
-    The way that follows all repairs comes first. `reads` are the store reads that the frontend made
-    in this call.
+    The way with all repairs comes first. `reads` are the frontend's store reads in this call.
     """
     topics = {*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}
     has_topics = len(topics) > 1

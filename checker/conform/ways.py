@@ -66,7 +66,7 @@ class PredictionEffects(environment.Environment):
     brought: tuple[AppliedCommand, ...] = ()
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command; in `raft` mode, record it if it is applied to the caller's view."""
+        """Send a command, and note it in `brought` if `raft` mode applies it to the view."""
         after, reply = super().command(view, command)
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
@@ -210,7 +210,10 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
-    """Yield (function, changed call) for a finding's remedy, if a frontend alone can show it."""
+    """Yield each call that a finding's remedy changes, after the function that changes it.
+
+    A remedy that cannot be observed in a frontend alone yields nothing.
+    """
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -404,7 +407,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Update `planned`, the ranges whose next offset only `produce_plan` set, for one more call."""
+    """Return the ranges whose next offset, after this call, comes only from `produce_plan`."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -449,7 +452,7 @@ class ReplayingStores(PredictionEffects):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Read from the store; if the frontend got only faults at this offset, repeat the last."""
+        """Read from the store, or repeat the fault if the frontend got only faults there."""
         place = segment_id, offset
         about = [each for each in self._heard if (each.effect.segment, each.effect.offset) == place]
         if about and not any(each.is_true for each in about):

@@ -47,10 +47,7 @@ def write_ci_reports(
 def junit_report(
     searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched
 ) -> str:
-    """Return JUnit XML with a suite per scope and a test per invariant.
-
-    Defects and findings get suites of their own, and so does all that was not searched.
-    """
+    """Return JUnit XML with a test for each invariant of a scope, each defect and each finding."""
     suites = {}
     for scope, report in searched:
         changes = [junit_failure(each, "changed") for each in change_messages(scope, report)]

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 def size_mismatch(scope: Scope, report: Report) -> str | None:
-    """Describe how a complete, unreduced search differs from the recorded size, or return None."""
+    """Describe how a search differs from the recorded size; None if equal or not comparable."""
     if scope.size is None or report.is_reduced:
         return None
     if report.trace is not None or report.stopped_by is not None:
@@ -98,7 +98,7 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield lines for invariants, known holes, goals, and rules that wrongly fire or never do."""
+    """Yield the result of each invariant and goal, then the holes and unexpected rule results."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (
@@ -332,7 +332,7 @@ def names_line(heading: str, names: Sequence[str]) -> str:
 
 
 def wrap_sentence(text: str, indent: str = "") -> str:
-    """Wrap a sentence at `WIDTH` with a hanging indent; no break after `malachi-model `."""
+    """Wrap a sentence with a hanging indent, keeping a command at its end on one line."""
     first, command, rest = text.partition("malachi-model ")
     glued = first + f"{command}{rest}".replace(" ", "\0")
     return fill(
@@ -348,9 +348,9 @@ def wrap_sentence(text: str, indent: str = "") -> str:
 def recorded_change_lines(
     searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
 ) -> Iterator[str]:
-    """Yield how results differ from their recorded ones; a broken invariant can hide details.
+    """Yield the report lines on scopes, defects and findings that differ from their records.
 
-    Unless `is_whole` is set, long lists are cut short.
+    Long lists are cut short unless `is_whole` is set. A broken invariant shortens them further.
     """
     changed = [
         (scope.name, each) for scope, report in searched for each in change_messages(scope, report)
@@ -383,7 +383,7 @@ def recorded_change_lines(
 
 
 def change_messages(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield messages on changed results, goals and dead rules; none if a counterexample exists."""
+    """Yield each way in which a search without a counterexample differs from what is expected."""
     if report.trace is not None:
         return
     problem = recorded_mismatch(scope, report)
@@ -438,7 +438,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
-    """Yield a line naming up to `MOST` edited, uncommitted definitions; those in `first` lead."""
+    """Yield a line that names definitions edited since the last commit, starting with `first`."""
     found = sorted(edits.since_last_commit(), key=lambda each: each.name not in first)
     if found:
         places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]
@@ -494,11 +494,7 @@ def display_verdict(scope: Scope, report: Report) -> str:
 
 
 def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield the first lines of a scope's report.
-
-    They give its verdict and size, how it differs from the recorded results, and what stopped the
-    search.
-    """
+    """Yield the first lines of a scope's report: verdict, size, changes and any early stop."""
     mode = f", mode {scope.mode}{' (production)' * (scope.mode == 'raft')}" if scope.mode else ""
     yield (
         f"{scope.name}: {display_verdict(scope, report)}, "

@@ -62,7 +62,7 @@ VERDICTS = {
 
 
 def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
-    """Return a model's search options, or raise CommandError; create any checkpoint folder."""
+    """Validate and return the options for searching a model, and create any checkpoint folder."""
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:
@@ -247,7 +247,7 @@ class CheckRun:
         return tuple(scopes)
 
     def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return the small scopes to search in parallel; none if only one, or without the cache."""
+        """Return the small scopes that are worth searching side by side in worker processes."""
         moderate = [each for each in scopes if each.is_moderate and self.can_use_cache]
         return moderate if len(moderate) > 1 else []
 
@@ -301,7 +301,7 @@ class CheckRun:
                 self.locate_size_change()
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
-        """Search scopes, the smallest first, and play batches of random runs; store results.
+        """Search the scopes and play the random runs in workers, and store the results.
 
         Scopes that grow far past their recorded sizes are searched at the end, and only if no
         invariant is broken.
@@ -385,7 +385,7 @@ class CheckRun:
         return sampled
 
     def finish_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
-        """Record the random runs' exit code and any failure; play them first if `playing`."""
+        """Add the result of the random runs to the check. With `playing`, play them first."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         if playing is None or REQUEST.is_made:
@@ -432,7 +432,7 @@ class CheckRun:
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
     def check_scope(self, scope: Scope) -> bool:
-        """Search a scope; store, record or print its result; return whether the run may go on."""
+        """Search one scope and add its result to the check. Return whether the check may go on."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)
@@ -526,10 +526,7 @@ class CheckRun:
         return self.searches.cached_report(job) or self.searches.run_job(job, run_search)
 
     def search_scope(self, scope: Scope, show: Show | None) -> Report:
-        """Search a scope or reuse its result; add to `seen` and `exits`, and return the report.
-
-        Audit its model and find further counterexamples, if the user asked for that.
-        """
+        """Return a scope's report, and store any requested audit or extra traces in `seen`."""
         complaints = audit(scope.build()) if self.is_audited else None
         report = self.find_or_search(scope, show)
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)

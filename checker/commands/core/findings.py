@@ -158,9 +158,9 @@ def show_bug_or_hole(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> Non
 
 
 def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
-    """Print the named findings' runs and a total; with `is_whole`, all that the names select.
+    """Print the runs of the named findings, any results that changed, and the total.
 
-    A finding whose result differs from the recorded one always gets a line.
+    With `is_whole`, the name of a hole also prints the runs of all its findings.
     """
     named = {it.name for each in names if (it := finding_named(each))}
     shown = [
@@ -233,7 +233,10 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Export testable findings to ExUnit, overwriting no file; BROKEN if `today.toml` is wrong."""
+    """Write an ExUnit test to `folder` for each finding that has one, and list the tests.
+
+    Returns BROKEN if a search contradicts `today.toml`. Refuses to replace a file that differs.
+    """
     tested = [each for each in statuses if each.promise]
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)
@@ -297,10 +300,7 @@ def status_json(status: Status) -> dict[str, object]:
 
 
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
-    """Check that each finding's remedy removes it in all its scopes, and print the results.
-
-    The searches run on all cores, and stop at an interrupt.
-    """
+    """Check that each finding's remedy removes it in all its scopes, and print the results."""
     tasks = [(finding, scope) for finding in chosen for scope in remedy_scopes(finding)]
     found, untried = output.run_in_parallel(
         _try_remedy_task, tasks, lambda task: f"{task[0].name} in {task[1]}"

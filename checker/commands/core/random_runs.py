@@ -133,7 +133,7 @@ class Sampled:
         return {"sampled": content}
 
     def confirm(self, failure: Scope, folder: Path | None) -> Report:
-        """Confirm the failing run by a search, or raise; save the trace if `folder` is given."""
+        """Search the failing run to confirm it, save it to any `folder`, and return the report."""
         report = search(model := failure.build())
         if report.trace is None:
             raise InternalError(f"no search confirms {failure.sentence}: {failure.command}")

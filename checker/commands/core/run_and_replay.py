@@ -53,7 +53,7 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 def run_cases(
     paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
 ) -> JudgeOutcome:
-    """Run cases; export each to `folder`, if given. `copies` maps each pipe to its saved copy."""
+    """Run the case files and return the outcome. `copies` maps each pipe to its saved content."""
     run = CaseRunner(folder)
     for path in find_case_files(paths, run):
         run.run_case(path, copies.get(str(path), path))
@@ -76,7 +76,7 @@ class CaseRunner:
         self.empty: list[str] = []
 
     def run_case(self, path: Path, content: Path) -> None:
-        """Run the case in `content`, store its result or error under `path`, and save if asked."""
+        """Run the case file `content`, and store its result or its error under the name `path`."""
         written = ""
         try:
             written = read(content)
@@ -268,7 +268,7 @@ def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayRes
 
 
 def replay_lines(result: ReplayResult) -> Iterator[str]:
-    """Yield a replay's first `SHOWN` differences, its stale and known deviations, and counts."""
+    """Yield the text report of a replay: the first differences, the deviations and the totals."""
     for difference in result.differences[:SHOWN]:
         yield from map(cut_middle, difference.text().split("\n"))
     if len(result.differences) > SHOWN:

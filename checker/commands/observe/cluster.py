@@ -281,7 +281,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
 
 
 def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
-    """Parse comma-separated `known` names, or raise. None gives all; the word "none" is skipped."""
+    """Parse a comma-separated choice among the `known` names, which defaults to all of them."""
     names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
     for name in names:
         if name not in known:
@@ -401,7 +401,7 @@ def count_unplayed(asked: ClusterOptions, campaign: Campaign) -> int:
 def play_locally(
     asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show | None
 ) -> None:
-    """Play the seeds here until `should_stop`; add the results to `campaign`; write any logs."""
+    """Play the seeds in this process, add the results to `campaign`, and write requested logs."""
     due = sum(each.runs for each in asked.ranges)
     for seeds in asked.ranges:
         own = Campaign(campaign.members, campaign.shape)
@@ -484,7 +484,7 @@ def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None
 def build_report(
     asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds; unless `is_hurried`, it may also shrink and save failures."""
+    """Return the report on all seeds. Shrinks and saves some failures, unless `is_hurried`."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
@@ -555,10 +555,7 @@ def failure_json(
 
 
 def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -> dict[str, Any]:
-    """Convert a failing run to a case file, and return the report fields that describe it.
-
-    The file is written only if the user gave a folder.
-    """
+    """Return extra report fields for a failing run, and save it as a case if `--out` is given."""
     run, harm = failure.run, failure.harm
     content: dict[str, Any] = {}
     if run.departure is None:

@@ -93,7 +93,7 @@ def warn_of_damage(sort: str, text: str) -> None:
 
 
 def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:
-    """Return a client history's anomalies, if it is given; add its flaws to `report`."""
+    """Return the anomalies in a client history, and note in `report` if it is inconclusive."""
     if path is None:
         return []
     try:

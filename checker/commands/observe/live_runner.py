@@ -182,7 +182,7 @@ def server_tls_context(cert: Path, key: Path | None) -> ssl.SSLContext:
 
 
 def run_live_test(asked: LiveOptions) -> Exit:
-    """Run clients on a cluster, judge their history, write reports; raise if the run had errors."""
+    """Test a live cluster or the demo with clients, judge their history, and write the reports."""
     asked.check_consistency()
     settings = asked.run_settings()
     run: Run = partial(_test_demo, asked, settings)
@@ -224,7 +224,7 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 
 def _run_and_record(run: Run, history: Path) -> RunFacts:
-    """Call `run` with the opened `history` file and a watcher; remove the file if it is empty."""
+    """Perform the run while it writes the file `history`, which is removed if it stays empty."""
 
     async def run_with_progress(file: BinaryIO) -> RunFacts:
         """Perform the run, and show its progress line."""

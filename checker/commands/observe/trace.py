@@ -57,7 +57,7 @@ class EventLogFile:
         self._events: set[bytes] = set()
 
     def write(self, lines: bytes) -> None:
-        """Write and count lines, unbuffered. The first call opens the file and prints a notice."""
+        """Append lines to the log at once. The first call opens it and announces the tracing."""
         try:
             if self._file is None:
                 target = os.dup(sys.stdout.fileno()) if self._path == Path("-") else self._path

@@ -135,7 +135,7 @@ def exit_code_for(result: mutation_run.MutantScore) -> Exit:
 
 
 def is_conclusive(result: mutation_run.MutantScore) -> bool:
-    """Return False if no mutant was killed and some raised or newly survived; otherwise True."""
+    """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
     return bool(result.with_verdict("killed")) or not (
         result.with_verdict("raised") or result.new_survivors()
     )

@@ -105,7 +105,7 @@ class RecordSearch:
         return self.name
 
     def report(self, _show: Show | None) -> Report | None:
-        """Search on one core and return the report; None if a limit or an interrupt stops it."""
+        """Search for this defect or finding, and return the report; None if stopped early."""
         from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
 
         job = next(each.job for each in expected_records() if each.name == self.name)
@@ -181,7 +181,7 @@ class SharedRun(check_run.CheckRun):
 
         The scopes, or their parts, are dealt out largest first, and then the defects and findings.
         """
-        self.refuse_options(scopes)
+        self.refuse_conflicting_options(scopes)
         if self.shard is None:
             return tuple(scopes)
         by_size = sorted(scopes, key=lambda each: (-check_run.recorded_states(each), each.name))
@@ -203,7 +203,7 @@ class SharedRun(check_run.CheckRun):
         self.own_records = [each for each in records if each.job.batch in names]
         return tuple(each for each in scopes if each.name in names)
 
-    def refuse_options(self, scopes: Sequence[Scope]) -> None:
+    def refuse_conflicting_options(self, scopes: Sequence[Scope]) -> None:
         """Raise UsageError for options that cannot work with `--scheduler` or `--parts`."""
         for name in ("spill", "checkpoint", "resume") if self.address is not None else ():
             if self.given[name]:
@@ -219,7 +219,7 @@ class SharedRun(check_run.CheckRun):
         return check_run.CheckRun.records(self) if self.own_records is None else self.own_records
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
-        """Connect to any scheduler, split the large scopes unless sharded, and run all searches."""
+        """Run all searches, on the scheduler if there is one, with large scopes split up."""
         with ExitStack() as stack:
             if self.address is not None:
                 self.scheduler = stack.enter_context(connect_scheduler(self.address))
@@ -319,10 +319,9 @@ class SharedRun(check_run.CheckRun):
     def search_parts(
         self, scope: Scope, parts: Sequence[Part], show: Show | None
     ) -> dict[Part, Report | None]:
-        """Search the parts of a split search; return their reports, None for one cut at a depth.
+        """Search the parts of a split search, and return the report of each that ended.
 
-        Once one part finds a counterexample, the unfinished parts are restarted with its length as
-        their depth limit.
+        After a counterexample, the rest search only to its depth, and give None if they pass it.
         """
         ends: dict[Part, Report | None] = {}
         count = ProgressCount(show, TaskCounts(["part"] * len(parts)), f"{scope.name}: ")

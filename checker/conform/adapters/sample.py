@@ -180,7 +180,7 @@ def serve(
     shown: Callable[[Any], Message | Written],
     loaded: Callable[[Message], Any] | None = None,
 ) -> None:
-    """Serve until `bye` or an unknown message. `shown` encodes a frontend; `loaded` decodes one.
+    """Answer the harness's messages until `bye`. `shown` encodes a frontend; `loaded` decodes.
 
     Frontends are immutable, so a fork only stores the same frontend under a second name.
     """
@@ -640,7 +640,7 @@ def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> B
 
 
 def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
-    """Return a copy of `entries` without `key` if its `field` is `segment_id`; else `entries`."""
+    """Return `entries` without the entry for `key`, if its `field` names the given segment."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
@@ -665,9 +665,9 @@ def drop_roll(broker: Broker, roll: Message) -> Broker:
 
 
 def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Seal a segment with its fence's end and size; a segment already sealed keeps its length.
+    """Record a fenced segment's end in the control plane, and move the frontend past it.
 
-    If that fails, the frontend stays unchanged.
+    A segment that is already sealed keeps its length. After an error the frontend is unchanged.
     """
     roll = args["roll"]
     range_id, segment_id = roll["range_id"], roll["segment_id"]
@@ -718,7 +718,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """For each given open segment, reserve its number, and add a roll unless its range has one."""
+    """Note that the given open segments must be rolled, with at most one roll for each range."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
         is_open = segment["state"] == "active" and segment["replica_set"]

@@ -140,7 +140,7 @@ class ScenarioPlayer:
         raise self._trouble
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
-        """Play a scenario unless it needs another hash; return result, adapter name and level."""
+        """Play or skip a scenario. Return its result, and a label with the adapter and level."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")

@@ -129,10 +129,7 @@ def hole_lines(found: ProbeResults) -> Iterator[str]:
 
 
 def required_repair_lines(asked: Collection[str]) -> Iterator[str]:
-    """Yield report lines that say which of the requested repairs the run enforces.
-
-    Repairs outside a frontend cannot be enforced, and are listed separately.
-    """
+    """Yield which requested repairs the run enforces, and which lie outside a frontend."""
     if demanded := [each for each in REPAIRS if each in asked and each in OF_FRONTENDS]:
         yield f"repairs demanded: {', '.join(demanded)}"
     places: dict[str, list[str]] = {}

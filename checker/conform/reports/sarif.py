@@ -76,7 +76,7 @@ def sarif_invocation(summary: Summary) -> dict[str, object]:
 
 
 def rule_id_of(group: FailureGroup) -> str:
-    """Return a group's SARIF rule id: clause, outcome, or `UNEXPECTED` for an unexpected pass."""
+    """Return the id of the SARIF rule for a group of failures, which is usually its clause."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome

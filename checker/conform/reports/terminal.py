@@ -109,10 +109,7 @@ def untested_lines(summary: Summary) -> tuple[str, ...]:
 
 
 def missing_calls_phrase(results: list[ScenarioResult]) -> str:
-    """Return a phrase for what the adapter lacks: certain calls, or room for more frontends.
-
-    If there are many, it names their profiles (groups of calls).
-    """
+    """Return a phrase for what the adapter lacks: certain calls, or room for more frontends."""
     calls = sorted({call for each in results for call in each.missing})
     if not calls:
         return "room for so many brokers"

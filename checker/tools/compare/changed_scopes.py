@@ -79,11 +79,7 @@ def why_stopped(report: Report) -> str:
 
 
 def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
-    """Yield a "not compared" note for each way in which a scope's definition changed.
-
-    This covers its size limits, its state variables, its invariants, the findings that it
-    tolerates, and its fairness assumptions.
-    """
+    """Yield a "not compared" note for each change in a scope's definition, such as its bounds."""
     if bounds := [key for key, said in new.bounds.items() if old.bounds.get(key) != said]:
         yield Gap("scope", name, f"the versions state other bounds for {', '.join(bounds)}")
     before, after = ({*getattr(each["scope_named"](name), "findings", ())} for each in pair)
@@ -214,9 +210,9 @@ def as_case_steps(
 
 
 def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results.VersionEnding:
-    """Run a case in one version; return the invariants it breaks, or the model error it raises.
+    """Run a case in one version, and return the invariants that it breaks, or its error.
 
-    The result also holds the text of a case file that expects this violation.
+    If a case file can express the run, the result also holds the text of that file.
     """
     try:
         broken = ScopeRun(case, stage).result().broken

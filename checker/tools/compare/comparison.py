@@ -96,7 +96,11 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     if result.verdict == "same":
         result.gaps += omitted_scope_gaps(pair, scopes)
     is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731
-    gaps = [*result.gaps, *pair.sources.gaps({*result.probes}, is_imported), *reworded_gaps(pair)]
+    gaps = [
+        *result.gaps,
+        *pair.sources.gaps({*result.probes}, is_imported),
+        *changed_clause_gaps(pair),
+    ]
     result.gaps = [*dict.fromkeys(gaps)]
     ran = {pair.sources.probes[number].function for number in result.probes}
     result.functions = sorted(ran - {each.cause.function for each in result.differences})
@@ -144,10 +148,9 @@ def shrink_difference(suites: Suites, difference: VersionDifference) -> Comparis
 
 
 def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Iterator[str]:
-    """Yield the named or default scopes that both versions have; raise if neither has one.
+    """Yield the scopes to compare: those named, or else the quick ones and the open searches.
 
-    The default ones are those of a default check, and the open search of each starting state.
-    A scope that only one version has is noted in `result` as not compared.
+    A scope that one version lacks is noted in `result` instead. An unknown name is an error.
     """
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
     default = dict.fromkeys(
@@ -270,7 +273,7 @@ def clause_sentences(version: SpecVersion) -> dict[str, str]:
         raise CommandError(said) from None
 
 
-def reworded_gaps(pair: Pair) -> Iterator[Gap]:
+def changed_clause_gaps(pair: Pair) -> Iterator[Gap]:
     """Yield a "not compared" note for each clause that was added, removed or reworded."""
     old, new = map(clause_sentences, pair)
     for name in old | new:

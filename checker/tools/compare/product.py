@@ -131,7 +131,7 @@ class Product:
         self.model = Model(new.name, self.initial, tuple(each.step() for each in self.joints))
 
     def pair_id(self, old: Hashable, new: Hashable) -> int:
-        """Return the integer id of a pair of old and new values; a new pair gets a new id."""
+        """Return the id of a pair of old and new values, and assign one if the pair is new."""
         number = self._by_identity.get((id(old), id(new)))
         if number is None:
             number = self._numbers.setdefault((old, new), len(self.pairs))

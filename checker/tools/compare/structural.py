@@ -124,7 +124,10 @@ class ValueComparer:
         return sorted(found, key=lambda each: each.path)
 
     def _common_fields(self, old: type, new: type) -> tuple[str, ...] | None:
-        """Return the fields to compare, or None for unrelated types; add the others to `gaps`."""
+        """Return the fields on which two types can be compared, or None if they are unrelated.
+
+        A field that only one of them has is noted in `gaps`.
+        """
         before, after = fields_of(old), fields_of(new)
         if before is None or after is None:
             return None

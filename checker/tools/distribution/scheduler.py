@@ -173,7 +173,7 @@ class Scheduler:
             raise CommandError(f"nothing was done: {self._trouble}", Exit.UNFINISHED)
 
     def _call_client(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
-        """Call with a timeout; on an error, note it and return None, as all later calls will."""
+        """Call the Dask client with a timeout. After any failure, every call returns None."""
         try:
             return None if self._trouble else _call_with_timeout(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
@@ -181,7 +181,7 @@ class Scheduler:
             return None
 
     def _check_workers(self) -> bool:
-        """Return False on an error or a long lack of workers; raise if Python versions differ."""
+        """Poll the workers, and return whether work can go on. Raises if their Python differs."""
         threads = self._call_client(self._client.nthreads) or {}
         if threads.keys() - self._known and (
             versions := self._call_client(self._client.get_versions)
@@ -256,9 +256,9 @@ class Scheduler:
                     tell(self._progress)
 
     def _result_of(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
-        """Return [the future's result], or warn and return []; raise TimeoutError on a timeout.
+        """Return a list with the future's result, or warn and return [] if the work was lost.
 
-        Raises the CommandError with which the call failed, if any.
+        Raises TimeoutError if the result does not arrive, and CommandError if the call failed.
         """
         try:
             seconds = self._patience

@@ -60,9 +60,9 @@ def invariants_of_clause(name: str) -> tuple[str, ...]:
 
 
 def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
-    """Return the explanation of an invariant. For its example, defects come before findings.
+    """Return the explanation of an invariant, with an example that breaks it if one is known.
 
-    Its example is the defect or finding that breaks the invariant in the fewest steps.
+    The example is the defect with the shortest run, or else a finding.
     """
     defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
     if law.name in HARMS and not defects:

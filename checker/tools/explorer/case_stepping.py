@@ -146,7 +146,7 @@ class CallStepper:
         return due
 
     def _next_steps(self, path: Path) -> Iterator[Offer]:
-        """Yield (choice, step) for the case's next step, each message and each offered call."""
+        """Yield each step that the user can take next, paired with the choice that offers it."""
         kept, due = self._kept[path[-1]], self._next_index(path)
         messages = kept.messages
         for step in self.case.steps[due : due + 1]:
@@ -161,7 +161,7 @@ class CallStepper:
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
     def _handled_replies(self, before: Visit, step: AnyStep, made: MadeCall | None) -> Heard:
-        """Return the replies that explicit calls have handled, up to and including `step`."""
+        """Return the replies in flight that the case has passed to frontends by calls, so far."""
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard

@@ -174,7 +174,7 @@ class Frames:
         raise log_changed_error(min(due))
 
     def _is_relevant(self, event: LogEvent) -> bool:
-        """Return True for a pinned, `open`, `snapshot` or range event, or if no range is set."""
+        """Return whether an event must be shown, or may affect the ranges in the picture."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True

@@ -206,7 +206,7 @@ class LoggedState:
             ]
             front = frontend_of(Stamp(held, {}, None))
             ids = ", ".join(map(key_text, sorted(front.sequences.items())))
-            memory = ClusterDrawing(DrawnCluster(), NAMES).memory_boxes(front)
+            memory = ClusterDrawing(DrawnCluster(), NAMES).local_state_boxes(front)
             boxes = [Box("view", "view", "", view, note=PARTIAL), *memory]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
@@ -232,7 +232,7 @@ def range_box(
     nothing: str,
     is_over: bool,
 ) -> Box:
-    """Return a range's box: its segments in `shown`, dots for others, or `nothing` if none."""
+    """Return the box that draws a range's segments, with dots for those not in `shown`."""
     boxes: list[Box] = []
     ids = sorted(each for each in listed if each.range_id == range_id)
     for is_shown, some in groupby(ids, shown.__contains__):

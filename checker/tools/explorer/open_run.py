@@ -120,7 +120,7 @@ class Walk:
         )
 
     def extend(self, tokens: tuple[str, ...]) -> None:
-        """Append steps, stopping with a notice at an impossible one; raise if they are too many."""
+        """Append steps to the run, and stop with a notice at one that cannot be taken."""
         check_length(len(self.path) - 1 + len(tokens))
         for token in tokens:
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
@@ -188,7 +188,7 @@ class Walk:
         self.stage, self.at = self.subject.stepper_for(self.rule), len(self.path) - 1
 
     def search(self, seconds: float) -> ViolationSearch:
-        """Find the nearest new violation ahead; for a case of calls, look only at its steps."""
+        """Search for the nearest new violation. In a case of calls, only follow its own steps."""
         if not isinstance(self.stage, stages.ModelStepper):
             return self._next_violation()
         broken = violations_of_run(self.past)
@@ -234,7 +234,7 @@ class Walk:
         )
 
     def as_case(self) -> str:
-        """Return the run so far as a passing case's text; raise ExplorerError if impossible."""
+        """Return the text of a case file that replays the run so far. Raises ExplorerError."""
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case

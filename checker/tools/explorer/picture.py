@@ -200,11 +200,11 @@ class ClusterDrawing:
         listing = list(self.metadata_boxes(merged(front.view)))
         note = "" if listing == self.truth else "differs from the control plane"
         view = Box("view", "view", "", listing, note=note)
-        held = [view, *self.memory_boxes(front), *self.fact_boxes(name)]
+        held = [view, *self.local_state_boxes(front), *self.fact_boxes(name)]
         own = Box("frontend", f"Frontend {name}", "what it believes", held)
         return Box("lane", boxes=[Box("wire", boxes=reads), own, Box("wire", boxes=messages)])
 
-    def memory_boxes(self, front: Frontend) -> Iterator[Box]:
+    def local_state_boxes(self, front: Frontend) -> Iterator[Box]:
         """Yield boxes for a frontend's local state, such as head segments and counters."""
         detail, now = self.detail, self.cluster.now
 
@@ -296,7 +296,7 @@ class ClusterDrawing:
             if source == segment_id.range_id and self.segment_at(source, offset) == segment_id:
                 placed.append((offset, Box("cursor", name, f"at {offset}")))
         for offset, record in enumerate(log.records[hidden:], log.start + hidden):
-            placed.append((offset, self.cell_box(segment_id, offset, record, edge)))
+            placed.append((offset, self.record_box(segment_id, offset, record, edge)))
         if edge is not None and edge > log.end:
             offsets = str(log.end) if edge == log.end + 1 else f"{log.end}-{edge - 1}"
             placed.append((log.end, Box("record", offsets, "missing", style="missing")))
@@ -304,7 +304,9 @@ class ClusterDrawing:
             yield Box("nothing", text="empty")
         yield from (box for _, box in sorted(placed, key=lambda each: each[0]))
 
-    def cell_box(self, segment_id: SegmentId, offset: int, record: Record, edge: int | None) -> Box:
+    def record_box(
+        self, segment_id: SegmentId, offset: int, record: Record, edge: int | None
+    ) -> Box:
         """Return the box for one stored record."""
         text = snapshots.format_bytes(record.value)
         text = f"“{text}”" if text.isdigit() else text  # not to be taken for an offset

@@ -134,7 +134,7 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
         ):
             continue
         if not _add_script_state(cluster, name, value):
-            _add_other(cluster, owner, name, value, show({name: value}))
+            _add_other_state(cluster, owner, name, value, show({name: value}))
     return cluster
 
 
@@ -251,7 +251,9 @@ def _carried_message(task: Task) -> MessageInFlight | None:
             return None
 
 
-def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
+def _add_other_state(
+    cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts
+) -> None:
     """Add a state variable of any remaining kind to the reads, cursors or facts of `cluster`."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:

@@ -82,7 +82,7 @@ class Stepper(Protocol):
 
 
 def slug(words: str) -> str:
-    """Replace each run of spaces and punctuation, except `.` and `_`, by a hyphen, for a link."""
+    """Turn words into an id for a link, with hyphens for spaces and most punctuation."""
     return re.sub(r"[^\w.]+", "-", words)
 
 
@@ -113,7 +113,7 @@ class ModelStepper:
         self.first = Visit(model.initial, broken=tuple(self._judge.state_violations(model.initial)))
 
     def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
-        """Map each outcome's link id to its choice, step, next state and original label."""
+        """Return everything that can happen next in a state, keyed by the id that links use."""
         if visit not in self._known:
             found: dict[str, tuple[Choice, Step, Parts, str]] = {}
             for step in self.model.steps:

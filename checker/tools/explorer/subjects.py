@@ -154,7 +154,7 @@ def model_of(scope: Scope, rule: str) -> Model:
 
 
 def rule_in_words(rule: str, scope: str = "") -> str:
-    """Describe the named rules: their defect, remedy or assumption, else their repairs or mode."""
+    """Return the label of a set of rules, such as `With all repairs` or `As specified`."""
     repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parse_name(scope).repairs}]
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
@@ -276,7 +276,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
 
 
 def case_subject(case: Case) -> ExplorerSubject:
-    """Return a case of calls or of a scope's steps as an explorer subject; raise if too long."""
+    """Return the subject that replays a case. Raises ExplorerError if the case is too long."""
     name, about = case.heading.name, case.heading.about
     check_length(len(case.steps))
     if isinstance(case, CallCase):

@@ -77,7 +77,7 @@ class FailureRecorder:
         return report
 
     def classify(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
-        """Return `assertion`, `time` or `exception`; an assert outside tests is an `exception`."""
+        """Return how a test failed: by its own `assertion`, by `time`, or by an `exception`."""
         if raised is None or isinstance(raised.value, pytest.fail.Exception):
             return "assertion"
         if isinstance(raised.value, Overtime):
@@ -109,11 +109,7 @@ def run_tests(
 
 
 def scope_failure(scope: Scope, limit: float) -> Catch | None:
-    """Search a scope within `limit` CPU seconds; return how it failed, or None if it passed.
-
-    It may find a broken invariant, a changed number of states or an unreached goal, or it may raise
-    or time out.
-    """
+    """Search a scope within `limit` CPU seconds, and return how it failed, or None if it passed."""
     assert scope.size is not None, "a scope that judges mutants has a size"
     most = scope.size.states
     options = Options(workers=1, expected_states=most)
@@ -212,10 +208,7 @@ class MutantServer:
         self.answers.flush()
 
     def handle_request(self, request: Request) -> Answer:
-        """Answer one request, in a forked process.
-
-        The request is to measure the coverage of tests or of a search, or to try a mutant.
-        """
+        """Carry out a request to measure coverage or to try a mutant. Runs in a forked process."""
         match request:
             case {"probe": list(names)}:
                 return self.measure_tests(names)
@@ -272,7 +265,7 @@ def verdict_of(notice: Catch | None) -> Answer:
 
 
 def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
-    """Return `action(request)` from a forked process; if that dies, a `raised` verdict."""
+    """Run `action(request)` in a fork. Return its answer, or the verdict `raised` if it dies."""
     source, sink = os.pipe()
     child = os.fork()
     if child == 0:

@@ -91,7 +91,7 @@ def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> t
 
 def _module_mutants(page: Module) -> Iterator[Mutant]:
     """Yield the named mutants of one module, without those that duplicate another."""
-    for place, function, nodes, operators in _sections(page):
+    for place, function, nodes, operators in _parts_to_mutate(page):
         seen = {_dedup_key(page, place, function, Edit(0, 0, ""))}
         counts: Counter[str] = Counter()
         for operator in operators:
@@ -122,8 +122,10 @@ def changed_function(page: Module, function: Function, edit: Edit) -> str:
     return inner.apply_to(page.source[margin:end]) if edit.end else page.source[margin:end]
 
 
-def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
-    """Yield (name, function, nodes, operators) for a module's constants, then for each function."""
+def _parts_to_mutate(
+    page: Module,
+) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
+    """Yield the parts of a module to mutate, with their operators: constants, then functions."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS

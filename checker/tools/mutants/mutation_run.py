@@ -312,7 +312,7 @@ class MutationRun:
                 self.show(self._progress_line(names))
 
     def _select_mutants(self, mutants: tuple[Mutant, ...]) -> MutantSets:
-        """Choose the mutants to try; in a new run, first find and journal the invalid ones."""
+        """Choose the mutants to try, leaving out those that fail to import or to type-check."""
         kept = self.journal.entries("refused")
         if not kept:
             self.show("checking the types of mutants")
@@ -327,7 +327,10 @@ class MutationRun:
     def _measure_coverage(
         self, pool: Pool
     ) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
-        """Journal and return which tests and scopes run each statement; raise if one fails."""
+        """Return two maps: the tests that run each statement, and the scopes that do.
+
+        Raises PoolError if one of them fails without any mutant.
+        """
         known = {each["name"] for each in self.journal.entries("probed")}
         scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
@@ -440,7 +443,7 @@ def is_importable(mutant: Mutant) -> bool:
 
 
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Return whether `names` is empty, or has the mutant's name, whole or up to a colon."""
+    """Return whether the mutant matches one of the names or prefixes. No names select all."""
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
@@ -534,10 +537,9 @@ class MutantScore:
         ]
 
     def problems(self) -> list[str]:
-        """Return a line for each reason why the run fails; none unless tests and scopes ran.
+        """Return why the run fails, such as an unlisted survivor or too low a kill rate.
 
-        The reasons are a surviving mutant that `survivors.toml` does not list, an outdated entry in
-        that file, and too small a fraction of killed mutants.
+        Only a run with both tests and scopes can have such problems.
         """
         if not self.is_whole:
             return []

@@ -25,7 +25,7 @@ PACKAGES = {"malachi_model", "tests"}
 
 
 def install_mutant(name: str, code: CodeType) -> None:
-    """Patch a loaded reference module with `code`, and clear all caches. Raises if `code` does."""
+    """Patch a loaded module of the reference with a mutant's `code`, and clear the caches."""
     real = import_module(f"{REFERENCE}.{name}")
     other = ModuleType(real.__name__)
     other.__file__ = real.__file__

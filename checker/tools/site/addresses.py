@@ -62,7 +62,7 @@ class Links:
                 yield f"{where} links to {address}, but that page has no such anchor"
 
     def _link_mentions(self, name: str, text: str) -> Iterator[nodes.Node]:
-        """Yield a string as nodes, linking ids of other pages and places in existing files."""
+        """Split text into nodes, turning ids and `file:line` mentions into links."""
         done = 0
         for found in MENTION.finditer(text):
             entry = self.book.entries.get(found["id"])

@@ -115,7 +115,7 @@ class Handlers:
     def share_sidebar(
         self, _app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
     ) -> None:
-        """Let a folder's pages that are not in the sidebar share one rendering, to save time."""
+        """Save time by rendering the sidebar once per folder for pages that it does not list."""
         render, folder = context["toctree"], name.rpartition("/")[0]
 
         def cached_sidebar(**options: object) -> str:

@@ -429,9 +429,9 @@ def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
 
 
 def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
-    """Find a mutant for each wanted clause that nothing breaks; return BROKEN if one has none.
+    """Find a mutant for each wanted clause that nothing breaks, and rewrite `breaking.toml`.
 
-    One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
+    One of the clause's own tests must kill the mutant. Returns BROKEN if a search finds none.
     """
     require_checkout("spec --break")
     table = rows_for(wanted)

@@ -167,9 +167,9 @@ def check_entry(entry: Necessity) -> NecessityResult:
 
 
 def find_entry(fault: Defect, scope: str) -> Necessity | None:
-    """Return an entry if just one invariant catches a defect in a scope of up to `MOST_STATES`.
+    """Return a `necessity.toml` entry if exactly one invariant catches the defect in this scope.
 
-    Return None if no invariant catches the defect, or if several do.
+    Return None otherwise, or if the scope has more than `MOST_STATES` states.
     """
     model = fault.put_into(scope)
     every = names_of(model)
@@ -246,8 +246,7 @@ MET_IN_DEEP = {
 def invariants_to_negate() -> Iterator[NegatedInvariant]:
     """Yield each invariant of the default check, with the scope in which to test its negation.
 
-    That is the smallest scope in which its precondition is met. If the invariant declares that its
-    precondition may never be met, the scope of a defect that breaks it is used instead.
+    That is a scope in which its precondition is met, usually the smallest.
     """
     found: dict[str, Scope] = {}
     for fault in FAULTS.values():
