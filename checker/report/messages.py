@@ -250,7 +250,7 @@ def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]
             views = (old.view, read.view, replayed, event.after.view)
             seen.append(happenings.Installed(*views, read.since, read.unread))
         if event.call == "forget_sealed":
-            seen.append(happenings.TurnedAway(event.args["segment"]))
+            seen.append(happenings.BatchRefused(event.args["segment"]))
         if event.call == "read_consume" and isinstance(event.reply, Page):
             seen.append(happenings.Paged(event.args["range"]))
     setup = Setup((caller,), front and front.options, after.ring)  # type: ignore[arg-type]

@@ -115,20 +115,14 @@ def command_in_raft(view: View, request: Command) -> tuple[View, CommandReply]:
 
 
 def newest_view(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
-    """[RNG-42] Return a frontend's view after a command's reply, in the mode `authoritative`.
-
-    It is the control plane's newest state.
-    """
+    """[RNG-42] Return a frontend's view after a reply in the mode `authoritative`: the newest."""
     return newest
 
 
 def view_with_own_command(
     _newest: View, held: View, request: Command, _reply: CommandReply
 ) -> View:
-    """[RNG-43] Return a frontend's view after a command's reply, in the mode `raft`.
-
-    It is the frontend's previous view with the command applied.
-    """
+    """[RNG-43] Return the view after a reply in the mode `raft`: the old one plus the command."""
     return commanding.raft_view(held, request, NOW)
 
 
@@ -342,23 +336,26 @@ class Rules(Calls):
         reading.read_history, "history"
     )
 
-    # What callers decide
+    # What callers decide. From here on, the docstring of each default has the rule and its clause.
     give_up: Callable[[Frontend, RangeId, Count], Frontend] = calling.give_up
+    """Returns the frontend after one of its batches has failed."""
     is_planned_again: Callable[[bool, bool], bool] = calling.is_planned_again
+    """Whether a produce that a fence refused is held, to be tried again after the seal."""
     is_released: Callable[[bool, bool], bool] = calling.is_released
+    """Whether a held produce is tried again now."""
     is_let_go: Callable[[bool, bool], bool] = calling.is_let_go
+    """Whether a held produce fails now."""
     end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None] = (
         calling.end_without_fence
     )
+    """Always None: only a fence tells where a segment ends. Defects such as D02 guess an end."""
     is_due: Callable[[RangeIds, RangeIds], bool] = calling.is_due
+    """Whether a split or merge is sent now, given its parents and those without an open head."""
     still_to_install: Callable[[tuple[PendingRead, ...], int], tuple[PendingRead, ...]] = (
         calling.still_to_install
     )
     is_told_again: bool = False
-    """Whether a refresh that replays the frontend's journal also resends those commands.
-
-    They then reach the control plane a second time.
-    """
+    """Whether a refresh sends the commands that it replays to the control plane again."""
     is_recovering: Callable[[Frontend], bool] = calling.is_recovering
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
@@ -374,6 +371,7 @@ class Rules(Calls):
         tuple[tuple[SegmentId, tuple[Broker, ...]], ...],
     ] = coordinating.failover_candidates
     is_shut: Callable[[tuple[Broker, ...], Copies], bool] = ignore_fenced_followers
+    """Whether the coordinator fences a head's live primary, given the copies of that head."""
     may_fence: Callable[[tuple[Broker, ...], tuple[Broker, ...]], bool] = calling.may_fence
     failover_plan: Callable[
         [
@@ -392,10 +390,12 @@ class Rules(Calls):
         [Metadata, Iterable[tuple[SegmentId, Broker, Offset]]], tuple[Overrun, ...]
     ] = coordinating.sealed_overrun
     edges: Callable[[Frontend, View], Metadata] = own_view_metadata
+    """Returns the metadata whose sealed ends `sealed_overrun` compares the copies with."""
     whole_copies: Callable[[Healing, Mapping[Broker, Log]], tuple[Broker, ...]] = (
         calling.whole_copies
     )
     may_name: Callable[[Healing], bool] = calling.may_name
+    """Whether healing may list the new replica in the control plane."""
     healed_set: Callable[[Healing], tuple[Broker, ...]] = calling.healed_set
     may_clear_old_copy: Callable[[CommandReply], bool] = calling.may_clear_old_copy
     retention_expired: Callable[[Metadata, RetentionPolicy, Millis], tuple[SegmentId, ...]] = (
@@ -411,13 +411,10 @@ class Rules(Calls):
     # The control plane
     command: Callable[[View, Command], tuple[View, CommandReply]] = command_in_authoritative
     bring: Callable[[View, View, Command, CommandReply], View] = newest_view
+    """Returns the view that a frontend has after the reply to its command."""
     remake: Callable[[View, int], View] = recreate_topic
     is_raft: bool = False
-    """Whether the control plane is in the mode `raft`.
-
-    This stays true even if a defect or a repair replaces `bring`, the rule that updates a view
-    after a reply.
-    """
+    """Whether the mode is `raft`, even if a defect or a repair has replaced `bring`."""
 
     # The stores
     append: Callable[[Log, tuple[Record, ...]], tuple[Log, Appended | Sealed]] = store.append
@@ -432,15 +429,13 @@ class Rules(Calls):
     cut: Callable[[Log, Offset], Log] = store.cut
     remove: Callable[[Log | None], Log | None] = store.remove
     remove_copies: Callable[[Any], Any] = delete_with_latch
-    """The rule that deletes all copies of a segment at once, and returns what is left.
-
-    It takes the place of `remove` in scopes that keep all copies in one value.
-    """
+    """Takes the place of `remove` in scopes that keep all copies of a segment in one value."""
     come_back: Callable[[Log], Log] = store.come_back
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
 
     # Decisions that only a repair makes. None: the documented protocol has no such step.
+    # `reference/repairs.py` has a function of the same name for each.
     is_as_planned: Callable[[Segment, Segment | None], bool] | None = None
     may_seal: Callable[[Segment, Broker, Offset, Copies], bool] | None = None
     with_tail: Callable[[Log, Log], Log] = repairs.with_tail
@@ -458,10 +453,7 @@ class Rules(Calls):
     repairs: frozenset[str] = frozenset()
     """The names of the repairs that were applied to these rules."""
     around: tuple[tuple[str, Function], ...] = ()
-    """The defects and repairs that wrap the methods of `Rules` that make several calls.
-
-    Each is a pair of a name from `COMPOSITE` and a function. The innermost comes first.
-    """
+    """The defects and repairs that wrap the methods in `COMPOSITE`, by name, innermost first."""
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
@@ -512,7 +504,7 @@ class Rules(Calls):
 
 
 def with_changes(rules: Rules, changes: Changes) -> Rules:
-    """Return `rules` changed by name: a function wraps its rule, any other value replaces it."""
+    """Return `rules` with changes applied: a function wraps its rule, another value replaces it."""
     found: dict[str, Any] = {"around": rules.around}
     for name, change in changes.items():
         if name in COMPOSITE:

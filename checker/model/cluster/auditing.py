@@ -81,7 +81,7 @@ class Service:
         yield "things settle"
 
     def lines_before_reads(self) -> Lines:
-        """Yield script lines that fail over, restart needed brokers, recover and demand service."""
+        """Yield the lines that let the cluster recover, with as few brokers back as reads need."""
         if self.needed and self._can_write():  # the failover meets the state that the run has left
             yield f"{self.setup.frontends[0]} fails over"
         yield from (f"{each} comes back" for each in self.needed)
@@ -89,7 +89,7 @@ class Service:
         yield "service is due"
 
     def lines_before_writes(self) -> Lines:
-        """If writes need no restarted broker, yield lines to stop these and demand service."""
+        """Yield the lines that stop the returned brokers again, if writes do not need them."""
         if self.needed and self._can_write():
             yield from (f"{each} stops" for each in self.needed)
             yield from self._recovery_lines(self.down)
@@ -123,7 +123,7 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     ]
     asked = [*now.by_each_frontend(["F is asked"] if listed.committed else ())]
     yield from asked
-    yield from _fault_ending_lines(now) if now.is_wide else ()
+    yield from _fault_ending_lines(now) if now.is_random_run else ()
     yield from () if wipes else creation
     yield from service.lines_before_reads()
     yield from (*creation, "things settle", "service is due") if wipes else ()
@@ -135,14 +135,14 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
         for at, topic in enumerate(topics, 1):
             if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
                 yield f"{name} produces {records}{topic_suffix(topic, 'to')} and waits"
-            elif now.is_wide:  # the topic is sealed
+            elif now.is_random_run:  # the topic is sealed
                 yield f"{name} produces {letter * at}0{topic_suffix(topic, 'to')} and waits in vain"
     yield from service.lines_after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
     yield from (f"{first} sweeps{topic_suffix(each, 'in')}" for each in topics)
     yield from ("things settle", f"{first} finds what is more than 0 records")
-    yield from _retention_queries(now) if now.is_wide else ()
+    yield from _retention_queries(now) if now.is_random_run else ()
 
 
 def _retention_queries(now: Situation) -> Lines:

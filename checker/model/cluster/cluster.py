@@ -1,7 +1,30 @@
 """The mutable cluster that one step works on, and the decorators that declare acts and messages.
 
-An act is something that a client, an operator or a timer starts, and a message is a later step
-of an act. A task is either of the two.
+A *script* says which acts happen. In this one, a produce races with a roll:
+
+    first = ["f1 produces a0"]
+    together = [["f1 produces b0"], ["f2 rolls"]]
+    last = ["the consumer reads through f1"]
+
+`f1 produces b0` matches the phrase of the `@act` on `producing.produce`, and so becomes a `Task`.
+`model.py` gives the search one step for each list, which runs the list's next task on a `Cluster`.
+The produce takes three such steps, and those of the roll may come between them:
+
+1. `produce` lets the reference plan a batch, and queues the message `batch_arrives`.
+2. `batch_arrives` stores the batch at the brokers, and queues `batch_is_answered`.
+3. `batch_is_answered` reports the fact `Acknowledged`, which the promises then judge.
+
+The acts of `first` and `last` are *atomic*: one step includes their messages. The *open search* and
+the random runs need no such lists. In each state they choose among the lines that the acts offer.
+
+    method   sends                            which arrives
+    then     the act's next message           in the act's next step
+    later    a duplicate or a late command    in a step that the act does not wait for
+    send     a message to or from a broker    now if `has_instant_delivery`, or else as with `then`
+    order    an order to a broker             likewise, but as with `later` unless the act is atomic
+
+A step `report`s *facts* to the observer, which judges what clients see. It `emit`s *happenings*,
+which show internals, to the detectors of holes and the monitors of repairs.
 """
 
 import re
@@ -29,7 +52,6 @@ from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.model.promises.happenings import (
     Applied,
     Copied,
-    Counted,
     Happening,
     Landed,
     Missed,
@@ -37,6 +59,7 @@ from malachi_model.checker.model.promises.happenings import (
     Replied,
     Turned,
     Unanswered,
+    VersionCounted,
 )
 from malachi_model.reference import calling, repairs, vnodes
 from malachi_model.reference.frontend import Frontend
@@ -76,7 +99,7 @@ class Act(NamedTuple):
     phrase: str
     """The regular expression of the script lines that name it."""
     kind: str
-    """The word by which `anytime` and `kinds=` allow it; empty if only scripts begin it."""
+    """Its group, such as `roll`. Open searches and random runs choose their acts by kind."""
     offers: Callable[[Situation], Iterable[str]]
     """Yields the lines with which it can begin in a state. `F` stands for each frontend."""
     is_searched: bool
@@ -84,7 +107,9 @@ class Act(NamedTuple):
 
     def lines(self, now: Situation) -> Lines:
         """Return the lines that can begin the act now; none in a search unless `is_searched`."""
-        return now.by_each_frontend(self.offers(now) if now.is_wide or self.is_searched else ())
+        return now.by_each_frontend(
+            self.offers(now) if now.is_random_run or self.is_searched else ()
+        )
 
 
 ACTS: dict[str, Act] = {}
@@ -105,7 +130,6 @@ def act(
     """
 
     def register(function: Function) -> Function:
-        """Register the function as an act and a message; `F` in the phrase is a frontend."""
         pattern = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
         ACTS[function.__name__] = Act(pattern, kind, offers or (lambda _: [phrase]), is_searched)
         return message(function)
@@ -114,10 +138,7 @@ def act(
 
 
 def message(function: Function) -> Function:
-    """Register a function as a later step of an act, such as the answer to a produce.
-
-    The step is dropped if its frontend restarts first.
-    """
+    """Register a function as a later step of an act, which is dropped if its frontend restarts."""
     assert function.__name__ not in TASKS, "each task has a name of its own"
     TASKS[function.__name__] = function
     return function
@@ -138,16 +159,18 @@ class Cluster:
         """The components of the state: the frontends, and then those named in `SHARED`."""
         self.name, self._own = "", 0
         """The name and index of the frontend that runs the current step."""
-        self.is_whole = False
-        """Whether the script line and all the messages that it causes run as one atomic step."""
-        self.is_stale = False
+        self.is_atomic = False
+        """Whether the act and all its messages run as one step."""
+        self.has_sender_restarted = False
         """Whether the task's frontend has restarted since it sent this message."""
         self.fault_at: int | None = None
         """The number of the point in this step at which a fault is injected (from 1), or None."""
         self.scripted: list[str] = []
         """The faults that the script requests and that have not happened yet."""
         self.chances = 0
+        """The number of points so far at which `fault_at` could have injected a fault."""
         self.possible: list[str] = []
+        """The phrase of each fault that was considered so far."""
         self.has_failed = False
         self._has_lost = False
         """Whether a copy or the listing of a segment may have lost a record in this step."""
@@ -161,20 +184,19 @@ class Cluster:
         """Run a task; if its frontend has restarted since, drop it unless it is an `@arrival`."""
         self.switch_to(task.front)
         self.monitors.begin_step()
-        self.is_stale = task.incarnation is not None and not calling.is_heard(
+        self.has_sender_restarted = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
         )
-        if self.is_stale:
+        if self.has_sender_restarted:
             self.report_disruption()
-        if not self.is_stale or task.name in ARRIVING:
+        if not self.has_sender_restarted or task.name in ARRIVING:
             TASKS[task.name](self, *task.given)
             if self._has_lost:
                 self.report_copy_counts()
             return
         self.detail(f"{self.name} has restarted, and waits for nothing")
-        for request in task.given[:1]:
-            if isinstance(request, Request):
-                self.report(facts.Refused(request.records, "restarted", is_overlapped=True))
+        if task.given and isinstance(request := task.given[0], Request):
+            self.report(facts.Refused(request.records, "restarted", is_overlapped=True))
 
     def switch_to(self, name: str) -> None:
         """Make the named frontend run the rest of the current step."""
@@ -220,7 +242,7 @@ class Cluster:
 
     @property
     def callers(self) -> Callers:
-        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
+        """The remaining state, such as waiting produces, pending reads and cursors."""
         callers: Callers = self.parts[CALLERS]
         return callers
 
@@ -229,7 +251,7 @@ class Cluster:
         self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
 
     def set_callers(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Update the given fields of `callers`, the state kept outside the frontends."""
+        """Update the given fields of `callers`."""
         self.parts[CALLERS] = replace(self.callers, **changes)
 
     @property
@@ -261,8 +283,8 @@ class Cluster:
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Queue a message as the next step of this script line. Other steps may run before it."""
-        incarnation = STALE if self.is_stale else self.incarnation
+        """Queue a message as the next step of this act. Steps of other acts may run before it."""
+        incarnation = STALE if self.has_sender_restarted else self.incarnation
         self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
     def later(
@@ -281,8 +303,8 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Deliver a message at once if `setup.is_joined`, or else queue it as the next step."""
-        if self.setup.is_joined:
+        """Send a message to or from a broker, which the act waits for."""
+        if self.setup.has_instant_delivery:
             task(self, *given, **named)
         else:
             self.then(task, *given, **named)
@@ -293,15 +315,15 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Send a broker an order; it may arrive late unless the act is atomic or `is_joined`."""
-        if self.setup.is_joined or self.is_whole:
+        """Send a broker an order, such as to delete a copy, which the act does not wait for."""
+        if self.setup.has_instant_delivery or self.is_atomic:
             self.send(task, *given, **named)
         else:
             self.later(task, *given, **named)
 
     def is_delivered(self, broker: Broker, what: str) -> bool:
-        """Return whether the order to do `what` reaches a broker; may inject and report a loss."""
-        if self.setup.is_joined:
+        """Return whether the order to do `what` reaches a broker. A fault may be injected here."""
+        if self.setup.has_instant_delivery:
             return True
         if self.is_up(broker) and not self.injects_fault("followers", f"the order misses {broker}"):
             self.detail(f"the order to {what} reaches {broker}")
@@ -343,7 +365,7 @@ class Cluster:
         self.facts.append(fact)
 
     def emit(self, happening: Happening) -> None:
-        """Pass an internal event to the hole detectors and monitors; report what they find."""
+        """Pass a happening to the hole detectors and the monitors, and report what they find."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
         for hole in triggered_holes(self, happening):
             self.report(facts.HoleOpened(hole, unless_heard))
@@ -359,11 +381,8 @@ class Cluster:
         self.report(phrase)
 
     def detail(self, phrase: str) -> None:
-        """Add a phrase about a single message to the trace.
-
-        The phrase is left out if the script line and all its messages run as one atomic step.
-        """
-        if not self.is_whole:
+        """Add a phrase about a single message to the trace, unless the act is atomic."""
+        if not self.is_atomic:
             self.say(phrase)
 
     def report_reply(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
@@ -377,10 +396,7 @@ class Cluster:
     # The control plane
 
     def on_view_read(self, view: View) -> View:
-        """Return `view` unchanged; this hook is called after each read of the control plane.
-
-        The simulator overrides it to record the time.
-        """
+        """Return a view that was just read. The simulator overrides this hook to note the time."""
         return view
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
@@ -429,7 +445,7 @@ class Cluster:
             old = self.version_for(command)
             versions = self.rules.count_version(self.callers.versions, command, reply)
             self.set_callers(versions=versions)
-            self.emit(Counted(reply, old, self.version_for(command)))
+            self.emit(VersionCounted(reply, old, self.version_for(command)))
         self.adopt_applied(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
             self._report_effects(command, before, caller)
@@ -452,7 +468,7 @@ class Cluster:
             case commands.DeleteSegment(segment_id):
                 self._has_lost = True
                 self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
-            case commands.CreateTopic(topic) if not self.setup.is_joined:
+            case commands.CreateTopic(topic) if not self.setup.has_instant_delivery:
                 wipes = self.callers.wipes.items()
                 self.set_callers(wipes=Map(it for it in wipes if it[0].range_id.topic != topic))
             case commands.DeleteTopic(topic):
@@ -468,7 +484,7 @@ class Cluster:
     def _order_wipes(self, segment_id: SegmentId, segment: Segment | None) -> None:
         """Tell every broker that has a copy of a segment, or should have one, to delete it."""
         replicas, start = (segment.replica_set, segment.start_offset) if segment else ((), None)
-        if segment and segment.length is None and replicas and not self.setup.is_joined:
+        if segment and segment.length is None and replicas and not self.setup.has_instant_delivery:
             wipe = Wipe(replicas, frozenset(), segment.start_offset)
             self.set_callers(wipes=self.callers.wipes.set(segment_id, wipe))
         for broker in sorted({*self.copies(segment_id), *replicas}):
@@ -488,7 +504,7 @@ class Cluster:
         return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
 
     def change_copy(self, change: Copied) -> None:
-        """Emit and apply a change to a copy (a None log removes it); note any loss of records."""
+        """Apply and emit a change to a broker's copy. If `change.log` is None, the copy is gone."""
         self.emit(change)
         copies = self.copies(change.segment_id)
         if change.log is not None:
@@ -599,7 +615,7 @@ def wipe_arrives(
         cluster.remove(segment_id, (broker,))
     elif start is not None and (left := cluster.rules.remove(Log(start))):
         cluster.set_copy("drop", segment_id, broker, left)
-    if not cluster.setup.is_joined and (wipe := cluster.callers.wipes.get(segment_id)):
+    if not cluster.setup.has_instant_delivery and (wipe := cluster.callers.wipes.get(segment_id)):
         wiped = wipe.wiped | {broker}.intersection(wipe.replicas)
         wipes = cluster.callers.wipes.set(segment_id, wipe._replace(wiped=wiped))
         cluster.set_callers(wipes=wipes.delete(segment_id) if wiped == {*wipe.replicas} else wipes)

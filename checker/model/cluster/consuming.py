@@ -62,7 +62,7 @@ def _consume_lines(now: Situation) -> Lines:
 
 
 def _lines_per_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
-    """Return a function that yields `lines` per topic, with `topic_suffix` in place of `{}`."""
+    """Return an act's `offers`: each of `lines` for each topic, which is named in place of `{}`."""
     return lambda now: (line.format(topic_suffix(it, word)) for it in now.topics for line in lines)
 
 
@@ -176,7 +176,7 @@ def _wrong_page_lines(now: Situation) -> Lines:
 
 @act(rf"{RANGE} is read in pages of (\d) through F", "read", _wrong_page_lines)
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
-    """Report if each paging call accepts a first page; try `read` too if `budget` is 0."""
+    """Try a read that may be invalid, such as a page of size 0, and report each reply."""
     range_id, most = range_named(name), Count(int(budget))
     for call, what in (("read_consume", "the page"), ("stream_history", "the history")):
         cluster.report_reply(_call_read(cluster, call, range_id, START, most), what=what)
@@ -211,7 +211,7 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
     asked: list[Asked] = []
 
     def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
-        """Read a store and note the request; with no budget, fail after `most_pages` reads."""
+        """Answer the frontend's read of a store, and cut off a call that would read for ever."""
         is_endless = not given and len(asked) >= cluster.setup.most_pages  # no budget ends it
         got = (
             Failed("endless")
@@ -297,7 +297,7 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
         found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
         if not is_elsewhere:
             cluster.say(_describe_pages(found[-1]))
-    if not cluster.setup.is_joined:  # only then can a copy outlive its topic
+    if not cluster.setup.has_instant_delivery:  # only then can a copy outlive its topic
         read = frozenset(each for it in found for each in it.sources)
         unlisted = read.difference(metadata_of(cluster.control, asked.topic).ranges)
         asked = replace(asked, unlisted=unlisted)

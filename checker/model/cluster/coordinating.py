@@ -30,8 +30,8 @@ Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
 def _stoppable_brokers(now: Situation) -> list[Broker]:
-    """Return the brokers that may stop next: none if a majority (open search: one) is down."""
-    if now.is_wide:
+    """Return the brokers that may stop next, which is none once enough of them are down."""
+    if now.is_random_run:
         return now.live if 2 * len(now.down) <= now.setup.options.replication_factor else []
     return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
 
@@ -148,7 +148,7 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
 
 @message
 def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: Heard) -> None:
-    """Fence the first copy in `asked`, add any answer to `heard`, and queue the next step."""
+    """Send a failover's fence to the next copy in `asked`, and add any answer to `heard`."""
     segment_id, broker, start = asked[0]
     if not cluster.is_up(broker):
         cluster.say(f"{COORDINATOR} finds {broker} down")
@@ -165,7 +165,7 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
 
 @message
 def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) -> None:
-    """[HEA-9, HEA-10] Plan seals from the fence answers; start copying tails to other replicas."""
+    """[HEA-9, HEA-10] Plan a failover's seals from the answers, to be sent after any write-back."""
     answers = {one: [answer for each, answer in heard if each == one] for one, _ in heard}
     metadata, damaged = ranges.metadata(cluster.front), cluster.surroundings.damaged
     if cluster.injects_fault("stray answers", "every broker answers twice"):
@@ -188,7 +188,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 
 @message
 def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: Fenced) -> None:
-    """Send a failover's commands until one has no clear answer; skip under-replicated segments."""
+    """Send a failover's commands, except for segments whose tail is on too few replicas."""
     plan = _without_unsafe_seals(cluster, plan, tails)
     _trace_seals(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
@@ -201,7 +201,9 @@ def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced:
 
 def _seal_orphans_lines(now: Situation) -> Lines:
     """Offer the act "F looks for orphaned fences" if a head is fenced or the run is random."""
-    if now.is_wide or any(log.fenced for it, _ in now.heads for log in now.copies(it).values()):
+    if now.is_random_run or any(
+        log.fenced for it, _ in now.heads for log in now.copies(it).values()
+    ):
         yield "F looks for orphaned fences"
 
 
@@ -254,11 +256,7 @@ def send_seals(cluster: Cluster, plan: Plan, shut: Fenced) -> None:
 
 
 def _fence_primary_if_needed(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> Fenced:
-    """Fence a head's primary if the rule `rules.is_shut` says that the head must close.
-
-    That rule looks at the copies on the brokers that are up, for example for a fenced follower.
-    Returns the segment if it was fenced, and otherwise nothing.
-    """
+    """Fence a head's primary if `Rules.is_shut` asks for it. Return the ids fenced: one or none."""
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
     if not cluster.rules.is_shut(segment.replica_set, live):
         return ()

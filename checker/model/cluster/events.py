@@ -52,7 +52,7 @@ class Traced(Cluster):
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.plain = rules
-        """The functions of the reference, without recording. `make` calls them by default."""
+        """The functions of the reference, without recording. `make_call` runs them by default."""
         changes = {
             "install": self._traced_install,
             "restart": self._traced_restart,
@@ -88,8 +88,8 @@ class Traced(Cluster):
         super().perform(task)
 
     def events_of_task(self, task: Task, fault_at: int | None) -> list[Happened]:
-        """Run a task, with its messages if atomic and a fault at `fault_at`; return the events."""
-        self.is_whole, self.fault_at = task.is_whole, fault_at
+        """Run a task as one step, with a fault at the point `fault_at`, and return all events."""
+        self.is_atomic, self.fault_at = task.is_whole, fault_at
         self.scripted = task.fault.split(" and ") if task.fault else []
         pending = [task]
         while pending:
@@ -164,9 +164,8 @@ class Traced(Cluster):
         self, name: str, args: Arguments, original: Function, front: Frontend, *given: object
     ) -> Frontend:
         """Run a rule that returns only a frontend, and record it as an event called `name`."""
-        return self._run_and_record(name, front, args, None, lambda: (original(front, *given), OK))[
-            0
-        ]
+        ran = self._run_and_record(name, front, args, None, lambda: (original(front, *given), OK))
+        return ran[0]
 
     def _traced_install(
         self, original: Function, front: Frontend, read: PendingRead, *tell: object
@@ -236,7 +235,7 @@ class Traced(Cluster):
     def change_copy(self, change: Copied) -> None:
         """Change one copy, and record the event. An append and its replication are one event."""
         is_follower = change.action == "copy" and change.dispatch is not None
-        is_follower &= self.setup.is_joined or bool(self._depth)
+        is_follower &= self.setup.has_instant_delivery or bool(self._depth)
         if not is_follower:
             self._record_pending_append()
         super().change_copy(change)
@@ -267,8 +266,8 @@ class Traced(Cluster):
         return OuterEvent(call, args | {"log": log, "view": self.front.view}, OK, self.name)
 
     def _may_find_quorum(self, change: Copied, sent: Dispatch) -> bool:
-        """Return whether a primary and the unfenced followers that a batch may reach suffice."""
+        """Return whether a batch can still reach enough unfenced replicas for a quorum."""
         copies = self.copies(change.segment_id)
-        followers = change.reached if self.setup.is_joined else sent.replica_set[1:]
+        followers = change.reached if self.setup.has_instant_delivery else sent.replica_set[1:]
         taking = [each for each in followers if not (each in copies and copies[each].fenced)]
         return self.rules.is_quorum(1 + len(taking), sent.replica_set)

@@ -38,7 +38,8 @@ def heal(cluster: Cluster) -> None:
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
     for segment_id, dead, spare in coordinating.healing_candidates(metadata, live):
         _begin_replacement(cluster, segment_id, metadata.segments[segment_id], dead, spare)
-    if healable and (cluster.is_whole or cluster.setup.is_joined):  # nothing else can overlap it
+    is_one_step = cluster.is_atomic or cluster.setup.has_instant_delivery
+    if healable and is_one_step:  # nothing else can overlap it
         cluster.send(has_healed, tuple(healable))
 
 
@@ -55,7 +56,7 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
 def _cut_overruns_lines(now: Situation) -> Lines:
     """Yield `F cuts overruns` if a copy extends past its edge; always in a random run."""
     ends = ((one, log.end) for each, one in now.sealed for log in now.copies(each).values())
-    if now.is_wide or any(end > (edge_of(one) or 0) for one, end in ends):
+    if now.is_random_run or any(end > (edge_of(one) or 0) for one, end in ends):
         yield "F cuts overruns"
 
 
@@ -102,7 +103,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether a sealed segment has all replicas, just one down, and a whole live copy."""
+    """Return whether healing must succeed: just one replica is down, and a whole copy is live."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor
@@ -133,12 +134,12 @@ def _begin_replacement(
 def copy_arrives(
     cluster: Cluster, work: Healing, seen: Segment, whole: tuple[Broker, ...], copy: Log
 ) -> None:
-    """Try to store the new replica's copy, then go on healing. `seen` is the pre-move segment."""
+    """Let the new replica store its copy, if it can. `seen` is the segment before the move."""
     if cluster.is_up(work.spare) and not cluster.injects_fault("followers", "the copying fails"):
         if with_move := cluster.rules.with_move:
             old = cluster.copies(work.segment_id).get(work.spare)
             copy = with_move(copy, old, repairs.next_move(seen))
-        if not cluster.setup.is_joined:
+        if not cluster.setup.has_instant_delivery:
             cluster.detail(f"{work.spare} gets a copy of {segment_name(work.segment_id)}")
         cluster.set_copy("copy", work.segment_id, work.spare, copy)
         damaged = cluster.surroundings.damaged - {(work.segment_id, work.spare)}
@@ -149,7 +150,7 @@ def copy_arrives(
 
 @message
 def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
-    """[HEA-7, HEA-17] List a replica copied as planned; if that succeeds, order the old deleted."""
+    """[HEA-7, HEA-17] Finish a move if the rules allow: list the new copy, then drop the old."""
     rules, segment_id = cluster.rules, work.segment_id
     if rules.is_as_planned and not rules.is_as_planned(
         seen, segment_entry(cluster.front.view, segment_id)
@@ -162,7 +163,7 @@ def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
         cluster.front, reply = rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
         if rules.may_clear_old_copy(reply):
             cluster.order(clearing_arrives, segment_id, work.dead, repairs.next_move(seen))
-    elif not cluster.setup.is_joined:
+    elif not cluster.setup.has_instant_delivery:
         cluster.detail(f"{segment_name(segment_id)} has no new copy, and does not move")
 
 

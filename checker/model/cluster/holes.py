@@ -13,6 +13,7 @@ from malachi_model.checker.model.calls.rules import Copies, Rules
 from malachi_model.checker.model.cluster.state import Callers, Setup, Surroundings
 from malachi_model.checker.model.promises.happenings import (
     Applied,
+    BatchRefused,
     Cleared,
     Copied,
     Installed,
@@ -25,7 +26,6 @@ from malachi_model.checker.model.promises.happenings import (
     Replied,
     Served,
     Turned,
-    TurnedAway,
     Unanswered,
 )
 from malachi_model.reference import vnodes
@@ -58,7 +58,7 @@ class Cluster(Protocol):
 
     @property
     def callers(self) -> Callers:
-        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
+        """The remaining state, such as waiting produces, pending reads and cursors."""
 
     @property
     def surroundings(self) -> Surroundings:
@@ -85,10 +85,7 @@ OPENINGS: list[tuple[type, Opening]] = []
 
 
 def detects(hole: str, repair: str) -> Callable[[Notices], Notices]:
-    """Return a decorator that registers a detector for a trigger of `hole`.
-
-    The detector is not used if the repair `repair` is on.
-    """
+    """Return a decorator that registers a detector of `hole`, which runs unless `repair` is on."""
 
     def register(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
@@ -123,10 +120,7 @@ def triggered_holes(cluster: Cluster, happening: object) -> Iterator[str]:
 
 @detects("refused-command", "fetch-topic")
 def refused_command_is_applied(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a frontend has applied a refused command to its view, making it wrong.
-
-    That is, the command changed the view, and the view differs from the control plane.
-    """
+    """Return whether a frontend has applied a refused command to its view, making it wrong."""
     is_applied = isinstance(it.reply, Refusal) and it.came != it.held
     return is_applied and not _agree_on_topic(it.came, cluster.control, vnodes.topic_of(it.command))
 
@@ -139,11 +133,7 @@ def reshape_leaves_wrong_bounds(it: Replied, cluster: Cluster) -> bool:
 
 @detects("stale-end", "fetch-topic")
 def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a split or merge left a parent range's segments wrong in its sender's view.
-
-    The frontend applied the command to its view, but lists other segments than the control plane
-    does.
-    """
+    """Return whether a split or merge left a parent range's segments wrong in its sender's view."""
     if not isinstance(it.command, RESHAPES) or it.came == it.held:
         return False
     listed = vnodes.merged(it.came).ranges
@@ -217,10 +207,9 @@ def binding_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
 
 @detects("stale-replay", "no-replay")
 def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a mid-refresh commit for an unlisted range succeeded with no view change.
+    """Return whether a refresh under way will lose a commit for a range that the view lacks.
 
-    The view drops that position. If the commit changes nothing else in the view, the refresh does
-    not replay it.
+    Such a commit leaves the view unchanged, so the refresh does not replay it.
     """
     if not isinstance(it.command, commands.CommitOffset) or it.came != it.held:
         return False
@@ -263,7 +252,7 @@ def moved_topic_is_kept(it: Installed, _cluster: Cluster) -> bool:
 
 
 @detects("closed-head", "pass-closed")
-def view_lacks_refusing_seal(it: TurnedAway, cluster: Cluster) -> bool:
+def view_lacks_refusing_seal(it: BatchRefused, cluster: Cluster) -> bool:
     """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
     listed = _listed_segment(cluster.front.view, it.segment_id)
     return listed is None or listed.length is None
@@ -473,7 +462,7 @@ def order_is_lost(it: Missed, _cluster: Cluster) -> bool:  # noqa: ARG001 - it s
 @detects("unanswered-removal", "orphan-sweep")
 def copy_is_made_too_late(it: Copied, cluster: Cluster) -> bool:
     """Return whether a broker gets a copy of a segment that has expired meanwhile."""
-    if it.action != "copy" or cluster.setup.is_joined:
+    if it.action != "copy" or cluster.setup.has_instant_delivery:
         return False
     listed = _listed_segment(cluster.control, it.segment_id)
     return listed is None or listed.length == 0

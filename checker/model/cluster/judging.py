@@ -77,10 +77,7 @@ class JudgedRule:
         ]
 
     def outcomes_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
-        """Return the step's outcomes, each with its `Move`, from the state with these values.
-
-        The previous result is reused if the state is the same.
-        """
+        """Return the step's outcomes from a state, reusing them if it is the same as last time."""
         if not self._values or not all(map(is_, values, self._values)):
             self(*values)
         return self._last

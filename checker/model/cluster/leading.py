@@ -30,11 +30,7 @@ def colocated_frontend(broker: Broker) -> str:
 
 
 def leader_of(front: Frontend, range_id: RangeId) -> str | None:
-    """Return the frontend that shares a node with the primary of a range's active segment.
-
-    The primary is the one that `front` knows. The result is None if `front` knows no active
-    segment.
-    """
+    """Return the frontend on the node of a range's primary, or None if `front` knows no head."""
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     head = front.heads.get(range_id) or (listed and listed[1])
     return colocated_frontend(head.replica_set[0]) if head and head.replica_set else None

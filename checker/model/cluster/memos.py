@@ -38,10 +38,7 @@ class Values(list[Any]):
 
 
 def look_up_memo(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any result
-    """Look a state up in a tree of memoised results; return the result, or None on a miss.
-
-    `numbers` are the interned numbers of the state's values.
-    """
+    """Return the memoised result for the state `numbers`, or None if there is none."""
     branch = tree.get(None)
     while type(branch) is list:
         branch = branch[1].get(numbers[branch[0]])
@@ -72,11 +69,7 @@ class Reads:
         return value
 
     def changes(self, touched: Iterable[tuple[int, Hashable]]) -> Changes:
-        """Return the values that the call changed, as (position, interned number) pairs.
-
-        `touched` has the final value at each position that was read or set. Unchanged values are
-        left out.
-        """
+        """Return the changes of a call, given the final value at each position that it touched."""
         seen, number = self.seen, self.values.number
         return tuple([(at, number(last)) for at, last in touched if seen.get(at, seen) is not last])
 

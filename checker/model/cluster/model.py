@@ -44,11 +44,9 @@ class ScriptSpace(Space):
         self.steps = tuple(self._steps(tuple(actors), faults))
 
     def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
-        """Yield the model's steps as (name, rule name, guard).
+        """Yield the name, rule name and guard of each step of the model.
 
-        An actor is one list of acts in the script. Each actor has a step that runs its next
-        act or message. If faults are allowed, each concurrent actor has a second step that does
-        so with a fault.
+        Each actor has a step that runs its next task, and may have a second that adds a fault.
         """
         for place, name in enumerate(actors):
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})

@@ -13,23 +13,23 @@ from malachi_model.checker.model.cluster.holes import Cluster
 from malachi_model.checker.model.cluster.refinement import Judged, abstract_steps
 from malachi_model.checker.model.promises.facts import Checked
 from malachi_model.checker.model.promises.happenings import (
-    Aimed,
     Applied,
+    BatchRefused,
+    BatchSent,
     Cleared,
-    Counted,
     Doubting,
     FailingOver,
     Installed,
     Landed,
     Measured,
     Naming,
+    OrphansChosen,
     Probed,
     Read,
     Removed,
     Replied,
-    Swept,
     Turned,
-    TurnedAway,
+    VersionCounted,
 )
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
@@ -149,7 +149,7 @@ class Monitors:
         elif isinstance(it, Turned) and self._replies:
             replies, self._replies = self._replies, ()
             return it, Returned(it.before, it.after, replies)
-        elif isinstance(it, Aimed):
+        elif isinstance(it, BatchSent):
             return (Sending(it.segment_id, self._has_registered),)
         return (it,)
 
@@ -170,7 +170,7 @@ def _answered_topic_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
 def _refreshed_topic_cases(it: Installed, _: Cluster) -> Cases:
-    """Yield each topic that was read: as held, read and installed, and if a reply updated it."""
+    """Yield each topic that a refresh read, as the old view, the read and the new view have it."""
     brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
     for topic in _topics_in_any(views):
         if route(it.read, topic) not in it.unread:
@@ -209,7 +209,7 @@ def _registration_cases(it: Returned, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_sealed_refusal_is_remembered)
-def _sealed_refusal_cases(it: TurnedAway, cluster: Cluster) -> Cases:
+def _sealed_refusal_cases(it: BatchRefused, cluster: Cluster) -> Cases:
     """Yield the segment that refused a batch, and the one that the frontend knows as closed."""
     closed = cluster.front.closed.get(it.segment_id.range_id)
     yield it.segment_id, closed and closed[0]
@@ -217,7 +217,7 @@ def _sealed_refusal_cases(it: TurnedAway, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
 def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
-    """Yield a batch's segment, its range's closed one (if known), and `it.has_registered`."""
+    """Yield where a batch goes, if the frontend knows of a closed segment in that range."""
     if closed := cluster.front.closed.get(it.segment_id.range_id):
         yield it.segment_id, closed[0], it.has_registered
 
@@ -264,7 +264,7 @@ def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.an_ancestor_ends_at_its_listed_edge)
 def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield for each ancestor that a read left: its assumed end, segments and end of skips."""
+    """Yield where a read assumed each ancestor to end, for comparison with the listed segments."""
     view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
     for source, stop in _assumed_ends(it, view):
         if source != it.range_id:
@@ -281,7 +281,7 @@ def _unrecovered_read_cases(it: Read, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
 def _sealed_read_cases(it: Read, cluster: Cluster) -> Cases:
-    """Yield (replicas, which gave records, whether the read failed) per sealed offset read."""
+    """Yield which replicas gave records, for each offset of a sealed segment that a read tried."""
     gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
     for broker, segment_id, offset, records in it.asked:
         gave.setdefault((segment_id, offset), {})[broker] = bool(records)
@@ -320,7 +320,7 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
 
 @monitor_for(laws.a_range_keeps_its_edge)
 def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
-    """Yield a range's segments around a registration or removal, unless it had none before."""
+    """Yield a nonempty range's segments before and after a registration or removal."""
     if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
         segment_id = it.command.segment_id
         is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
@@ -371,7 +371,7 @@ def _cached_head_cases(it: Returned, _: Cluster) -> Cases:
 
 @monitor_for(laws.a_move_names_what_its_sender_saw)
 def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
-    """Yield each move sent of a listed segment, its placement, and whether a seal was sent."""
+    """Yield each move that a call sent, with the placement that its sender's view had listed."""
     sent = [each.command for each, _log in it.replies]
     sealed = {each.segment_id for each in sent if isinstance(each, commands.SealSegment)}
     for move in (each for each in sent if isinstance(each, commands.SetSegmentReplicas)):
@@ -423,7 +423,7 @@ def _removal_cases(it: Removed, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
-def _sweep_cases(it: Swept, _: Cluster) -> Cases:
+def _sweep_cases(it: OrphansChosen, _: Cluster) -> Cases:
     """Return for each stored segment: its entry, whether it is in doubt, whether it is deleted."""
     listed = it.metadata.segments
     return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
@@ -434,7 +434,10 @@ def _sweep_cases(it: Swept, _: Cluster) -> Cases:
 
 @monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
 def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
-    """Yield a newly sealed segment and its replicas' ends; if moved, only with `fixed-head`."""
+    """Yield a newly sealed segment, and where the copies of its replicas end.
+
+    Without `fixed-head` a head can move away from its copies, and such a segment is left out.
+    """
     if isinstance(it.command, commands.SealSegment) and it.after != it.before:
         segment_id = it.command.segment_id
         sealed = metadata_of(it.after, segment_id.range_id.topic).segments[segment_id]
@@ -451,7 +454,7 @@ def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.each_command_of_an_operator_makes_a_new_version)
-def _topic_version_cases(it: Counted, _: Cluster) -> Cases:
+def _topic_version_cases(it: VersionCounted, _: Cluster) -> Cases:
     yield it.before, it.after, isinstance(it.reply, Refusal)
 
 

@@ -75,7 +75,7 @@ def _has_fixed_acts_left(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 def _may_audit(messages: Tasks, budget: Budget | None) -> bool:
-    """Return whether the audit may begin: there is a budget, and no fixed act or message waits."""
+    """Return whether the audit may begin: nothing is broken, and no fixed act or message waits."""
     return budget is not None and not (budget.start or messages)
 
 
@@ -97,7 +97,7 @@ class OpenSpace(Space):
     """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
-        start = tuple(parse_task(line, is_whole=True) for line in script.first)
+        start = tuple(parse_task(line, is_atomic=True) for line in script.first)
         start += tuple(Task("", "", (), line) for line in script.steps)
         budget = Budget(script.acts, faults, Used((0,) * script.frontends), start)
         super().__init__(stepper, {"messages": (), "budget": budget})
@@ -110,7 +110,7 @@ class OpenSpace(Space):
         )
         self.steps = tuple(
             (name, rule, Guard(self.names[:2], guard))
-            for name, rule, guard in steps[: START + bool(start)]
+            for name, rule, guard in (steps if start else steps[:START])
         )
         self._allowed = [it for kind in script.anytime or kinds_of_acts() for it in acts_of(kind)]
         self._lines: dict[Hashable, tuple[str, ...]] = {}
@@ -131,11 +131,7 @@ class OpenSpace(Space):
     # Acts and messages
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return what may run next, apart from new acts that the search chooses.
-
-        At first that is the next of the script's fixed acts. After these, it is any message in
-        transit.
-        """
+        """Return the next fixed act, or after the last of them each message under way."""
         messages, budget = parts
         if _has_fixed_acts_left(*parts):
             left = partial(self._remaining_work, messages, budget._replace(start=budget.start[1:]))
@@ -173,7 +169,7 @@ class OpenSpace(Space):
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
         """Return the ways to begin act `line`; none if another part of a split search owns it."""
-        task = parse_task(line, is_whole=False)
+        task = parse_task(line, is_atomic=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
         if number <= self._deciding:
@@ -192,17 +188,14 @@ class OpenSpace(Space):
         The second option needs a fault left in the budget. An act that changes nothing does not
         count against the allowed number of acts.
         """
-        for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
+        for is_faulty in (False, True) if budget.faults else (False,):
             budget_left = budget._replace(faults=budget.faults - is_faulty)
             left = partial(self._remaining_work, messages, budget_left)
             work = self.stepper.intern_work(task, is_faulty=is_faulty)
             yield Option(step, work, left, step == ACT)
 
     def _remaining_work(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-        """Return the messages in transit after a step, and the remaining budget.
-
-        The messages are sorted, because their order does not matter.
-        """
+        """Return the messages under way after a step, in canonical order, and the budget."""
         under_way = sent.mark_stale(messages) + sent.following + sent.late
         return tuple(sorted(under_way, key=self._sort_key)) if under_way[1:] else under_way, budget
 
@@ -236,7 +229,7 @@ class OpenSpace(Space):
     def _audit_from_lines(self, lines: tuple[str, ...]) -> Audit:
         """Return the cached chain of `Audit` steps that runs these script lines in order."""
         if lines not in self._audits:
-            work = self.stepper.intern_work(parse_task(lines[0], is_whole=True))
+            work = self.stepper.intern_work(parse_task(lines[0], is_atomic=True))
             self._audits[lines] = Audit(
                 work, self._audit_from_lines(lines[1:]) if lines[1:] else None, {}
             )
@@ -281,11 +274,7 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return a transition's tasks, each with its fault's position; none for a passed audit.
-
-        The position says which possible point gets the fault, counted from 1. It is None for no
-        fault.
-        """
+        """Return the tasks that a transition runs. An audit that finds nothing has none."""
         if move[0] != AUDIT:
             return super().tasks_of_move(state, move)
         return [(task, None) for task, _ in self._steps_of_audit(state)] if move[2].broken else []

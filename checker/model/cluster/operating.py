@@ -69,7 +69,7 @@ def _create_lines(now: Situation) -> Lines:
     for topic in now.either([TOPIC], [TOPIC, OTHER]):
         if topic not in now.topics:
             yield f"F creates {topic}"
-        elif now.is_wide:
+        elif now.is_random_run:
             yield f"F creates {topic} in vain"
     yield from now.either((), ["F creates .. in vain", "F creates v with 33 bits in vain"])
 
@@ -90,7 +90,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
     """Return whether a topic may be created now, given the pending deletions of its old copies."""
     rule = cluster.rules.is_name_free
-    if rule is None or cluster.setup.is_joined:
+    if rule is None or cluster.setup.has_instant_delivery:
         return True
     wipes = cluster.callers.wipes.items()
     return rule((it.replicas, it.wiped) for each, it in wipes if each.range_id.topic == topic)
@@ -99,7 +99,7 @@ def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
 @message
 def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bool) -> None:
     """Create a topic, or fail if a deleted topic of that name could still accept a batch."""
-    is_overlapped = has_waited and not cluster.is_whole
+    is_overlapped = has_waited and not cluster.is_atomic
     if not _is_name_free(cluster, topic):
         cluster.report_reply(Failed("name_in_use"), is_overlapped=is_overlapped)
         return
@@ -154,7 +154,7 @@ def _commit_lines(now: Situation) -> Lines:
     In a random run, every other commit goes on to the next source, at a lower offset.
     """
     number = now.used.commits + 1
-    source, offset = (number // 2, number % 2 + 1) if now.is_wide else (0, number)
+    source, offset = (number // 2, number % 2 + 1) if now.is_random_run else (0, number)
     at = {each: f"{range_name(each)} at {source}.{offset}" for each, _ in now.active}
     whole = (", ".join(at[each] for each in at if each.topic == it) for it in now.open_topics)
     for said in dict.fromkeys((*at.values(), *now.either((), whole))):
@@ -293,8 +293,9 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 
 
 def _migration_lines(now: Situation) -> Lines:
-    """Yield lines that move a topic, unless a vnode was split or a search has only one vnode."""
-    if len(now.setup.ring) == len(now.control.ring) > 1 - now.is_wide:
+    """Yield the lines that move a topic to a new vnode. A run adds at most one vnode."""
+    count = len(now.control.ring)
+    if count == len(now.setup.ring) and (now.is_random_run or count > 1):
         for topic in now.either(now.topics, sorted({TOPIC, *now.topics})):  # even if it is deleted
             stages = ["does not move" if topic in now.listed.migrating else "begins to move"]
             for stage in ("moves", *now.either((), stages)):

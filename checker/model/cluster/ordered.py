@@ -43,13 +43,14 @@ class RunStep(NamedTuple):
     faults: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        what = self.line or "goes on" + f" with message {self.message}" * (self.message > 1)
+        goes_on = f"goes on with message {self.message}" if self.message > 1 else "goes on"
+        what = self.line or goes_on
         return f"{self.act}: {what}" + (f", but {' and '.join(self.faults)}" if self.faults else "")
 
     def take_task(self, messages: Tasks) -> tuple[Task, Tasks]:
-        """Return this step's task (a stand-in if its message is missing) and the other messages."""
+        """Return this step's task, and the messages that remain under way without it."""
         if self.line:
-            task = parse_task(self.line, is_whole=False)
+            task = parse_task(self.line, is_atomic=False)
         else:
             own = [at for at, each in enumerate(messages) if each.words == str(RunStep(self.act))]
             task = Task(nothing_arrives.__name__, "f1", ())
@@ -120,12 +121,12 @@ class OrderedSpace(OpenSpace):
         seen: Sequence[Any] = self.stepper.decode_state(node)[-4:]
         control, disks, around, callers = seen
         setup, wipes = self.stepper.setup, callers.wipes
-        now = Situation(setup, control, disks, around, Used(()), is_wide=True, wipes=wipes)
+        now = Situation(setup, control, disks, around, Used(()), is_random_run=True, wipes=wipes)
         return self._audit_from_lines(tuple(audit_lines(now)))
 
 
 def _may_go_on(messages: Tasks, budget: Budget | None) -> bool:
-    """Return whether the run has a budget, and a fixed step or a message left to run."""
+    """Return whether nothing is broken, and a step of the script or a message is left to run."""
     return budget is not None and bool(budget.start or messages)
 
 

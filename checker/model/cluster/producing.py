@@ -24,7 +24,12 @@ from malachi_model.checker.model.cluster.state import (
     segment_name,
 )
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Aimed, Copied, Promised, TurnedAway
+from malachi_model.checker.model.promises.happenings import (
+    BatchRefused,
+    BatchSent,
+    Copied,
+    Promised,
+)
 from malachi_model.reference import calling
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.rolling import is_sealed
@@ -61,13 +66,13 @@ BATCHES = (*"0123_-", "00", "03", "12", "30_", "0123")
 
 def _produce_lines(now: Situation, ending: str = "") -> Lines:
     """Yield the lines that produce records. The open search takes one record for each range."""
-    if now.is_wide:
+    if now.is_random_run:
         for topic, keys in product(now.open_topics, BATCHES):
             yield f"F produces {now.new_records(keys)}{topic_suffix(topic, 'to')}{ending}"
         return
     for name, letters, made in zip(now.setup.frontends, LETTERS, now.used.records, strict=False):
-        for (_, block), letter in product(now.active, letters[made : made + 1]):
-            yield f"{name} produces {letter}{block.key_start}"
+        if made < len(letters):
+            yield from (f"{name} produces {letters[made]}{it.key_start}" for _, it in now.active)
 
 
 @act(f"F produces {RECORDS}", "produce", _produce_lines, is_searched=True)
@@ -92,11 +97,12 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     def replicate(sent: Dispatch) -> ReplicateReply:
         """Deliver and report a batch, note it in `tried`, and return its reply."""
         cluster.report(facts.Aimed(sent.segment_id))
-        cluster.emit(Aimed(sent.segment_id))
-        tried.append((sent, _deliver_batch(cluster, sent)))
-        if isinstance(tried[-1][1], Appended):
+        cluster.emit(BatchSent(sent.segment_id))
+        answer = _deliver_batch(cluster, sent)
+        tried.append((sent, answer))
+        if isinstance(answer, Appended):
             _report_sent(cluster, sent)
-        return tried[-1][1]
+        return answer
 
     cluster.front, reply = rules.produce(
         cluster.front, request.topic, request.records, replicate, cluster.tell, POLICIES.get
@@ -107,8 +113,8 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     if isinstance(reply, Sealed) and tried:
         _report_if_sealed(cluster, tried[-1][0].segment_id)
     window = cluster.setup.window
-    is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.uptime, window)
-    is_own = isinstance(reply, Sealed) and is_awaited is not None
+    awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.uptime, window)
+    is_own = isinstance(reply, Sealed) and awaited is not None
     if is_own and len(tried) == 1:
         _hold_for_retry(cluster, tried[0][0].segment_id, request)
     else:  # a produce of which a part is stored is not repeated, even after an own fence
@@ -138,7 +144,7 @@ def plan(cluster: Cluster, request: Request) -> None:
         where = segment_name(sent.segment_id)
         cluster.detail(f"{cluster.name} sends {records_text(sent.records)} to {where}")
         cluster.report(facts.Aimed(sent.segment_id))
-        cluster.emit(Aimed(sent.segment_id))
+        cluster.emit(BatchSent(sent.segment_id))
         _report_sent(cluster, sent)
         cluster.then(batch_arrives, request._replace(records=sent.records), sent)
     planned = {record for sent in reply.dispatches for record in sent.records}
@@ -158,8 +164,8 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 
 @arrival
 def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
-    """Deliver a batch, which a fault may lose or duplicate, to its primary; queue any reply."""
-    if cluster.setup.is_joined or not sent.replica_set[1:]:
+    """Deliver a batch to its primary. A fault may lose or duplicate the batch."""
+    if cluster.setup.has_instant_delivery or len(sent.replica_set) <= 1:
         reply: ReplicateReply | None = _deliver_batch(cluster, sent)
     else:
         reply = TIMEOUT if _is_lost(cluster, sent) else _append_and_forward(cluster, request, sent)
@@ -173,7 +179,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
 def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
     """Deliver a duplicate of a batch if its primary is up; the primary takes it for a new batch."""
     cluster.detail(f"{records_text(sent.records)} comes again")
-    if cluster.is_up(sent.primary) and cluster.setup.is_joined:
+    if cluster.is_up(sent.primary) and cluster.setup.has_instant_delivery:
         _append_batch(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
     elif cluster.is_up(sent.primary):
         _append_and_forward(cluster, None, sent)
@@ -268,11 +274,11 @@ def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
     segment = segment_entry(cluster.control, segment_id)
     if segment is not None and segment.length is not None:
         cluster.report(facts.TurnedAway(segment_id))
-        cluster.emit(TurnedAway(segment_id))
+        cluster.emit(BatchRefused(segment_id))
 
 
 def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
-    """Hold a refused produce for a retry once the frontend's own fence ends, which may be now."""
+    """Keep a refused produce until the frontend's own fence has ended, to try it again then."""
     cluster.say(f"{cluster.name} hears that {records_text(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
     cluster.set_callers(held=(*cluster.callers.held, held))
@@ -322,10 +328,7 @@ def _begin_requests(cluster: Cluster, names: str, topic: str | None) -> Iterator
 
 
 def _route_or_fail(cluster: Cluster, request: Request) -> bool:
-    """Route a produce to the node that leads its range; return whether that node accepts it.
-
-    If no node does, the produce is failed.
-    """
+    """Switch to the node that leads a produce's range, or fail the produce and return False."""
     refusal = route_to_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:
@@ -338,10 +341,9 @@ def _deliver_batch(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     if _is_lost(cluster, sent):
         return TIMEOUT
     reply = _append_batch(cluster, sent, _reached_followers(cluster, sent))
-    is_lost = not isinstance(reply, Sealed) and cluster.injects_fault(
-        "batches", "the answer is lost"
-    )
-    return TIMEOUT if is_lost else reply
+    if not isinstance(reply, Sealed) and cluster.injects_fault("batches", "the answer is lost"):
+        return TIMEOUT
+    return reply
 
 
 def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
@@ -355,7 +357,7 @@ def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
 def _append_batch(
     cluster: Cluster, sent: Dispatch, reached: frozenset[Broker], *, is_duplicate: bool = False
 ) -> ReplicateReply:
-    """Store a batch at its primary and the followers in `reached`; report it, return the reply."""
+    """Append a batch at its primary and the followers in `reached`, and return the reply."""
     names, segment_id, primary = records_text(sent.records), sent.segment_id, sent.primary
     before = cluster.copies(segment_id)
     copies, reply = _copies_after_append(cluster, sent, reached)
@@ -380,7 +382,7 @@ def _append_batch(
         if each.value in produced
     )
     is_closing = any(each.fenced for each in copies.values())
-    is_wiping = not cluster.setup.is_joined and segment_id in cluster.callers.wipes
+    is_wiping = not cluster.setup.has_instant_delivery and segment_id in cluster.callers.wipes
     stored = facts.Stored(segment_id, records, around.now, is_closing, is_duplicate, is_wiping)
     cluster.report(stored)
     return reply

@@ -10,7 +10,7 @@ from functools import partial
 from malachi_model.checker.model.cluster.holes import Cluster
 from malachi_model.checker.model.invariants import abstract_log
 from malachi_model.checker.model.invariants.abstract_log import Horizon, entry_in
-from malachi_model.checker.model.promises.happenings import Applied, Read, Swept, Turned
+from malachi_model.checker.model.promises.happenings import Applied, OrphansChosen, Read, Turned
 from malachi_model.checker.support.formulas import Formula
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
@@ -18,7 +18,7 @@ from malachi_model.reference.repairs import OF_OPERATORS
 from malachi_model.reference.vnodes import View, metadata_of, topic_of
 from malachi_model.spec.vocabulary import RangeId, Segment, SegmentId, Sequence
 
-Judged = Applied | Swept | Turned | Read
+Judged = Applied | OrphansChosen | Turned | Read
 """The events that can change the abstract log."""
 
 
@@ -32,7 +32,7 @@ def abstract_steps(it: Judged, cluster: Cluster) -> Iterator[Formula]:
             front, end = cluster.front, max(each.offset or 0 for each in records) + 1
             entry = entry_in(_metadata_for(front.view, segment_id.range_id), segment_id)
             yield abstract_log.may_serve(_horizon_of(front, segment_id.range_id), entry, end)
-    elif isinstance(it, Swept):
+    elif isinstance(it, OrphansChosen):
         for each in it.chosen:
             yield abstract_log.may_discard(entry_in(_metadata_for(cluster.control, each[0]), each))
     elif it.after is not it.before and not isinstance(it.command, OF_OPERATORS):

@@ -69,19 +69,13 @@ def refresh_quietly(cluster: Cluster) -> None:
 
 @act("F refreshes its view", "recover", is_searched=True)
 def refresh_view(cluster: Cluster) -> None:
-    """Begin to refresh the view, not the range ends (today's Malachi: unless already doing so).
-
-    The frontend may thus serve pages before it knows these ends.
-    """
+    """Begin a refresh without a recovery, so that pages may be served before the ends are known."""
     if not _is_read_skipped(cluster):
         cluster.then(install, begin_read(cluster), False)
 
 
 def _is_read_skipped(cluster: Cluster) -> bool:
-    """Return whether a new control plane read is skipped because one is already under way.
-
-    Only today's Malachi skips it.
-    """
+    """Return whether today's Malachi skips a refresh, because one is already under way."""
     return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
 
 
@@ -113,7 +107,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Install read `number` unless it is outdated; recover if `is_recovering`."""
+    """[RFR-3, RFR-4] End a refresh: its read becomes the view, unless a later read already has."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -327,7 +321,7 @@ def _send_tail_to_followers(cluster: Cluster, segment_id: SegmentId, segment: Se
 def _apply_recovery(
     cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
 ) -> None:
-    """Give a recovering frontend the range ends in `heard`; report that recovery `number` ended."""
+    """End the recovery `number` by giving the frontend the range ends in `heard`."""
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)

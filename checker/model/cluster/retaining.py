@@ -14,7 +14,7 @@ from malachi_model.checker.model.cluster.refreshing import read_control_plane
 from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import RECORD_SIZE, segment_name
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Swept
+from malachi_model.checker.model.promises.happenings import OrphansChosen
 from malachi_model.reference import calling, vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import RetentionPolicy
@@ -27,7 +27,7 @@ def _retention_lines(now: Situation) -> Lines:
     sizes = ["more than 0 records", "more than 1 record", "more than 3 records"]
     ages = [f"older than {each * now.setup.window}" for each in (0, 1, 3)]
     every_limit = [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]
-    for limit in now.either(sizes[:2][: len(now.sealed)], every_limit):
+    for limit in now.either(sizes[: min(2, len(now.sealed))], every_limit):
         yield f"F expires what is {limit}"
     yield from now.either((), [f"F finds what is {limit}" for limit in (sizes[1], ages[1])])
 
@@ -48,7 +48,7 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
         None if records is None else ByteSize(int(records) * RECORD_SIZE),
     )
     stored = _stored_segments(cluster)
-    if cluster.setup.is_joined:
+    if cluster.setup.has_instant_delivery:
         sweep_disks(cluster, stored, cluster.control, frozenset())
     elif cluster.rules.orphans(Metadata(), stored):
         cluster.then(sweep_reads_the_log, stored)
@@ -75,9 +75,9 @@ def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None
 def sweep_disks(
     cluster: Cluster, before: tuple[SegmentId, ...], view: View, unread: frozenset[VnodeId]
 ) -> None:
-    """[REP-19] Delete copies of segments in `before` that `view` lacks, except on unread vnodes."""
+    """[REP-19] Delete the copies that `view` shows to be orphans, of those stored `before` it."""
     rules = cluster.rules
-    if not cluster.setup.is_joined:
+    if not cluster.setup.has_instant_delivery:
         cluster.detail("the sweep compares that with the disks")
     listed, stored = vnodes.merged(view), _stored_segments(cluster)
     orphans = rules.orphans(listed, rules.sweepable(view, unread, before, stored))
@@ -86,10 +86,10 @@ def sweep_disks(
         for each in stored
         if each not in before or vnodes.route(view, each.range_id.topic) in unread
     ]
-    cluster.emit(Swept(listed, stored, orphans, unsure))
+    cluster.emit(OrphansChosen(listed, stored, orphans, unsure))
     for segment_id in orphans:
         brokers = sorted(cluster.copies(segment_id))
-        if not cluster.setup.is_joined:
+        if not cluster.setup.has_instant_delivery:
             cluster.detail(f"the sweep deletes {segment_name(segment_id)}")
             brokers = list(filter(cluster.is_up, brokers))
         cluster.remove(segment_id, brokers)
@@ -97,9 +97,9 @@ def sweep_disks(
 
 @message
 def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool) -> None:
-    """Refresh, report segments over a limit, and if `is_removing` expire those that may go."""
+    """Find the segments that are over a limit of `policy`, and if `is_removing` expire them."""
     rules = cluster.rules
-    if not cluster.setup.is_joined:
+    if not cluster.setup.has_instant_delivery:
         cluster.detail("retention reads the control plane")
     found = rules.retention_expired(refreshed_metadata(cluster), policy, cluster.now)
     chosen = [each for each in found if rules.may_expire(cluster.front, each)]
@@ -115,7 +115,7 @@ def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool
                 if (held := _retained_records(cluster, each))
             ),
             is_removing,
-            is_overlapped=not (cluster.is_whole or cluster.setup.is_joined),
+            is_overlapped=not (cluster.is_atomic or cluster.setup.has_instant_delivery),
         )
     )
     for segment_id in chosen if is_removing else ():

@@ -28,9 +28,9 @@ def send_fences(cluster: Cluster) -> None:
         cluster.detail(f"the fence of {segment_name(roll.segment_id)} is on its way")
         cluster.report(facts.FenceSent(roll.segment_id))
         guess = rules.end_without_fence(before, roll)
-        if guess is None:
+        if guess is None:  # always so in the reference
             cluster.then(fence_arrives, roll)
-        else:
+        else:  # a seeded defect, such as D02, seals without a fence
             cluster.then(fence_is_answered, roll, *guess)
 
 
@@ -47,21 +47,22 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
 
 @arrival
 def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
-    """Answer a fence (twice on a fault); fail the fence if too few replicas hold the tail."""
+    """Send the primary's answer to a fence, or fail the fence if that end may not be sealed."""
     if not may_seal(cluster, _tail_of(roll, end)):
         _fail_fence(cluster, roll)
         return
     cluster.then(fence_is_answered, roll, end, size)
-    if cluster.injects_fault("duplicates", "the fence is answered twice") and not cluster.is_stale:
+    is_duplicated = cluster.injects_fault("duplicates", "the fence is answered twice")
+    if is_duplicated and not cluster.has_sender_restarted:
         cluster.later(fence_is_answered, roll, end, size)
 
 
 def _fail_fence(cluster: Cluster, roll: Roll) -> None:
-    """Report a failed fence; a frontend that has not restarted retries or fails held produces."""
+    """Tell the frontend that its fence has failed, so that its produces stop waiting for it."""
     cluster.detail(f"{cluster.name} hears that {segment_name(roll.segment_id)} was not fenced")
     ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
     cluster.report(ended)
-    if not cluster.is_stale:
+    if not cluster.has_sender_restarted:
         cluster.front = cluster.rules.forget_fence(cluster.front, roll)
         release(cluster)
 
@@ -87,7 +88,7 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
 
 
 def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
-    """Fence a roll's primary for the sender `who`; return its end and size; None if unanswered."""
+    """Let `who` fence a roll's primary. Return the copy's end and size, or None if unanswered."""
     if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence is lost"):
         return None
     closed = cluster.fence_copy(who, roll.segment_id, roll.primary, roll.start_offset)
@@ -120,7 +121,7 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
 
 @message
 def sweep_again(cluster: Cluster) -> None:
-    """[ROL-13] Request and fence the rolls that this frontend put off; may refresh it first."""
+    """[ROL-13] Begin the rolls by age that the frontend put off while it owed an earlier roll."""
     listed, unswept = vnodes.merged(cluster.control).segments, cluster.callers.unswept
     own = {each for each in unswept if each[0] == cluster.name}
     cluster.set_callers(unswept=unswept - own)
@@ -140,13 +141,14 @@ def sweep_and_fence(cluster: Cluster) -> None:
 
 def _reshape_lines(now: Situation) -> Lines:
     """Yield script lines that split or merge ranges; a random run adds up to two invalid ones."""
-    wanted = [([each], is_splittable(block)) for each, block in now.active]
+    is_valid = {f"F splits {range_name(each)}": is_splittable(block) for each, block in now.active}
     for (one, first), (other, second) in combinations(now.active, 2):
-        wanted.append(([one, other], one.topic == other.topic and are_buddies(first, second)))
-    wrong = [pair for pair in wanted if now.is_wide and not pair[1]]
-    for parents, is_right in (*(pair for pair in wanted if pair[1]), *wrong[:1], *wrong[1:][-1:]):
-        verb, ending = "merges" if parents[1:] else "splits", "" if is_right else " in vain"
-        yield f"F {verb} {' and '.join(map(range_name, parents))}{ending}"
+        line = f"F merges {range_name(one)} and {range_name(other)}"
+        is_valid[line] = one.topic == other.topic and are_buddies(first, second)
+    yield from (line for line in is_valid if is_valid[line])
+    if now.is_random_run:
+        invalid = [f"{line} in vain" for line in is_valid if not is_valid[line]]
+        yield from invalid if len(invalid) <= 1 else (invalid[0], invalid[-1])
 
 
 @act(
@@ -164,12 +166,12 @@ def reshape(cluster: Cluster, *names: str | None) -> None:
 
 
 @message
-def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited: bool) -> None:
-    """Continue a split or merge: fence the active segment of the next range involved.
+def next_parent(cluster: Cluster, parents: RangeIds, handled: RangeIds, has_waited: bool) -> None:
+    """Fence the head of the next range to split or merge. After the last, send the command.
 
-    Once all these segments are sealed, send the command instead.
+    `handled` are the parents whose head is sealed by now, or that had none.
     """
-    if cluster.rules.is_due(parents, ready):
+    if cluster.rules.is_due(parents, handled):
         names = " and ".join(f"r{each.seq}" for each in parents)
         cluster.detail(f"{cluster.name} asks to retire {names}")
         cluster.front, reply = cluster.rules.reshape(cluster.front, parents, cluster.tell)
@@ -177,56 +179,53 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
         # A script may also name a range that an earlier fault has kept from being made.
         listed = vnodes.merged(cluster.control).ranges
         has_cause = has_waited or not all(each in listed for each in parents)
-        cluster.report_reply(reply, is_overlapped=has_cause and not cluster.is_whole)
+        cluster.report_reply(reply, is_overlapped=has_cause and not cluster.is_atomic)
         return
-    ready = parents[: len(ready) + 1]
-    roll = cluster.rules.active_roll(cluster.front, ready[-1])
+    handled = parents[: len(handled) + 1]  # adds the next parent, whose head is sealed below
+    roll = cluster.rules.active_roll(cluster.front, handled[-1])
     if roll is None:
-        next_parent(cluster, parents, ready, has_waited)
+        next_parent(cluster, parents, handled, has_waited)
     elif not (closed := _fence_primary(cluster, OPERATOR, roll)):
         cluster.report_reply(TIMEOUT, what="the reshape")
     else:
         tails = [_tail_of(roll, closed[0])]
-        write_back(cluster, tails, parent_answers, parents, ready, roll, *closed)
+        write_back(cluster, tails, parent_answers, parents, handled, roll, *closed)
 
 
 @message
 def parent_answers(
-    cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
+    cluster: Cluster, parents: RangeIds, handled: RangeIds, roll: Roll, end: Offset, size: ByteSize
 ) -> None:
     """Answer the fence of a split or merge, or fail if too few replicas hold the last records."""
     if not may_seal(cluster, _tail_of(roll, end)):
         cluster.report_reply(TIMEOUT, what="the reshape")
     elif cluster.setup.is_today:
-        parent_is_closed(cluster, parents, ready, roll, end, size)
+        parent_is_closed(cluster, parents, handled, roll, end, size)
     else:
-        cluster.then(parent_is_closed, parents, ready, roll, end, size)
+        cluster.then(parent_is_closed, parents, handled, roll, end, size)
 
 
 @message
 def parent_is_closed(
-    cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
+    cluster: Cluster, parents: RangeIds, handled: RangeIds, roll: Roll, end: Offset, size: ByteSize
 ) -> None:
-    """[ROL-48] Record the seal of a segment that was fenced for a split or merge.
-
-    If recording fails, so does the split or merge.
-    """
+    """[ROL-48] Seal a parent's fenced head, and go on with the split or merge if that succeeds."""
     cluster.detail(f"{cluster.name} records that {segment_name(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_seal
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
     if isinstance(reply, Refusal):
-        cluster.report_reply(reply, is_overlapped=not cluster.is_whole, what="the reshape")
+        cluster.report_reply(reply, is_overlapped=not cluster.is_atomic, what="the reshape")
     elif cluster.setup.is_today:
-        next_parent(cluster, parents, ready, True)
+        next_parent(cluster, parents, handled, True)
     else:
-        cluster.then(next_parent, parents, ready, True)
+        cluster.then(next_parent, parents, handled, True)
 
 
 @act(
     "time passes",
     "wait",
-    lambda now: ["time passes"] if now.heads or now.is_wide else (),
+    lambda now: ["time passes"] if now.heads or now.is_random_run else (),
     is_searched=True,
 )
 def pass_time(cluster: Cluster) -> None:
@@ -268,7 +267,8 @@ def settle(cluster: Cluster) -> None:
     After that, no request may fail because of an earlier fault.
     """
     pass_time(cluster)
-    for task in (send_fences, *[sweep_again] * bool(cluster.callers.unswept), refresh):
+    sweeps = [sweep_again] if cluster.callers.unswept else []
+    for task in (send_fences, *sweeps, refresh):
         for name in cluster.setup.frontends:
             cluster.switch_to(name)
             cluster.then(task)

@@ -61,8 +61,8 @@ def acts_of(kind: str) -> tuple[Act, ...]:
 
 
 @lru_cache(1 << 14)
-def parse_task(line: str, *, is_whole: bool) -> Task:
-    """Parse a script line, or raise ValueError; `is_whole` or `at once` makes the task atomic."""
+def parse_task(line: str, *, is_atomic: bool) -> Task:
+    """Parse a script line, or raise ValueError. Any modifier of `LINE` makes the task atomic."""
     said = LINE.fullmatch(" ".join(line.split()))
     act = said["act"] if said else ""
     for name, pattern in _act_patterns():
@@ -74,7 +74,7 @@ def parse_task(line: str, *, is_whole: bool) -> Task:
                 "f1" if at is None else found[at],
                 given,
                 said[0].replace(" at once", ""),
-                is_whole or act != said[0],
+                is_atomic or act != said[0],
                 said["fault"] or "",
                 bool(said["wrong"]),
             )
@@ -106,7 +106,7 @@ def actors_of(script: Script) -> Mapping[str, Tasks]:
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {
         name: tuple(
-            parse_task(line, is_whole=name not in together)
+            parse_task(line, is_atomic=name not in together)
             for said in lines
             for line in _expand_audit(said, script)
         )
@@ -127,7 +127,7 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     last = [each for each in acts if not GOES_ON.fullmatch(each)] or script.last
     for line in chain(script.first, *script.together, last):
         try:
-            tasks = [parse_task(each, is_whole=True) for each in _expand_audit(line, script)]
+            tasks = [parse_task(each, is_atomic=True) for each in _expand_audit(line, script)]
         except ValueError as error:
             yield line, str(error)
             continue

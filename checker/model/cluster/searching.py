@@ -84,11 +84,7 @@ class ClusterSearch:
         return self._report()
 
     def _check_layer(self) -> bool:
-        """Check the latest layer, and return whether any invariant has been broken so far.
-
-        First checks the state invariants on each value of the control plane that is new in the
-        latest layer of the search.
-        """
+        """Check the latest layer, and return whether any invariant is broken so far."""
         start = len(self._planes)
         for state in self.layer if self.model.laws else ():
             if state[1].numbers[PLANE] not in self._rows:
@@ -143,11 +139,7 @@ class ClusterSearch:
             )
 
     def _verdicts(self, case: Case) -> Verdicts:
-        """Return the verdicts of all step invariants for one class of transitions.
-
-        `case` has all that they depend on: the step, its verdict of harm, and the control plane
-        before and after.
-        """
+        """Return the verdicts of all step invariants for one group of transitions."""
         step, verdict, before, after = case
         key = self.model.steps[step].rule_name, before, after
         if key not in self._of_changes:
@@ -158,7 +150,7 @@ class ClusterSearch:
         return Verdicts(harm.broken & names | other.broken, harm.met & names | other.met, known)
 
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
-        """Judge step `place` by the control plane before and after, whose ids are `numbers`."""
+        """Return the verdicts of the step invariants that read only the control plane."""
         step = self.model.steps[place]
         watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
         given: Any = (step, *watched)
@@ -239,5 +231,5 @@ class ClusterSearch:
 
 
 def _transition_group(state: State, move: Move) -> Case:
-    """Return a transition's step, verdict, and control plane ids before and after, as a key."""
+    """Return the group of transitions that get the same verdicts as this one."""
     return move[0], move[2], state[1].numbers[PLANE], move[1][1].numbers[PLANE]

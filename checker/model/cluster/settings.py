@@ -109,8 +109,10 @@ class Script:
         )
         names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
         ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)
-        is_today, is_joined = self.callers == "today", self.messages == "joined"
-        setup = Setup(names, options, ring, unreliable, is_today=is_today, is_joined=is_joined)
+        is_today, joined = self.callers == "today", self.messages == "joined"
+        setup = Setup(
+            names, options, ring, unreliable, is_today=is_today, has_instant_delivery=joined
+        )
         return replace(setup, most_pages=PAGES_OF_A_RUN) if self.steps else setup
 
     def in_words(self, faults: int) -> Mapping[str, str]:

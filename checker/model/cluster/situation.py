@@ -64,8 +64,8 @@ def topic_suffix(topic: TopicName, word: str) -> str:
 class Situation:
     """One state of the cluster, as clients and operators see it.
 
-    In a random run it is *wide*: an act offers every argument that makes sense. For the open search
-    an act offers only a few, on the topic `t`, so that the search ends.
+    In a random run an act offers every argument that makes sense. For the open search it offers
+    only a few, on the topic `t`, so that the search ends.
     """
 
     def __init__(
@@ -76,24 +76,24 @@ class Situation:
         around: Surroundings,
         used: Used,
         *,
-        is_wide: bool = False,
+        is_random_run: bool = False,
         is_idle: bool = False,
         wipes: Map[SegmentId, Wipe] = Map(),
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
-        self.down, self.used, self.is_wide = around.down, used, is_wide
+        self.down, self.used, self.is_random_run = around.down, used, is_random_run
         self.wipes, self.is_idle = wipes, is_idle
         """Whether it is known that no message is under way."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:
         """Return `many` in a random run, and `few` in the open search."""
-        return many if self.is_wide else few
+        return many if self.is_random_run else few
 
     @cached_property
     def listed(self) -> Metadata:
         """The control plane's metadata; in the open search, only that of the vnode of `t`."""
         control = self.control
-        return vnodes.merged(control) if self.is_wide else vnodes.metadata_of(control, TOPIC)
+        return vnodes.merged(control) if self.is_random_run else vnodes.metadata_of(control, TOPIC)
 
     @cached_property
     def topics(self) -> list[TopicName]:

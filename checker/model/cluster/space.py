@@ -57,11 +57,7 @@ Doing = tuple[Task, int | None]
 
 
 class Space(ABC):
-    """The state space of the cluster.
-
-    A state is the cluster, the observer's history, and an `Agenda`: the acts, messages and
-    faults that may still happen.
-    """
+    """The state space of the cluster. A subclass says which tasks may run next."""
 
     ended: Agenda | None = None
     """The empty agenda that a run gets once it breaks an invariant, so that it stops.
@@ -135,11 +131,7 @@ class Space(ABC):
         return self.stepper.label(option.work.task, state[2], done)
 
     def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the acts and messages that a transition runs, each with its fault's position.
-
-        The position says which possible point gets the fault, counted from 1. It is None for no
-        fault.
-        """
+        """Return the acts and messages that a transition runs, each with the point of its fault."""
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         dones = [each for _, each in self.stepper.run_task(state[1], option.work)]

@@ -1,4 +1,8 @@
-"""The values that make up a state of the cluster, and the settings that it begins with."""
+"""The values that make up a state of the cluster, and the settings that it begins with.
+
+The state changes by *acts*: what a client, an operator or a timer starts. A *script line*, such as
+`f1 produces a0`, names an act, and its later steps are *messages*. `cluster.py` has an example.
+"""
 
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -42,7 +46,7 @@ RECORD_SIZE = 52
 STALE = -1
 """The value of `Task.incarnation` for a message whose sender has restarted since."""
 SHARED = ("control", "disks", "surroundings", "callers")
-"""The names of the state variables that follow the frontends, ending with `history`."""
+"""The names of the state variables that belong to no single frontend."""
 
 Disks = Map[SegmentId, Map[Broker, Log]]
 """Every copy of every segment."""
@@ -106,7 +110,7 @@ def racks_named(names: str) -> Map[Broker, Attributes]:
 
 
 class Task(NamedTuple):
-    """One unit of work: a script line to begin, or a message that such a line caused."""
+    """What one step runs: the beginning of an act, or one of its messages."""
 
     name: str
     """The name of the function that runs the task."""
@@ -115,7 +119,7 @@ class Task(NamedTuple):
     words: str = ""
     """The text of the script line; empty for a message."""
     is_whole: bool = False
-    """Whether the script line and all the messages that it causes run as one atomic step."""
+    """Whether the act is atomic: one step with all its messages. Exported traces use this name."""
     fault: str = ""
     """The faults that the script line requests."""
     is_wrong: bool = False
@@ -130,6 +134,7 @@ class Request(NamedTuple):
     topic: TopicName
     records: tuple[Record, ...]
     is_again: bool = False
+    """Whether this is its second try, after a fence refused the first."""
 
 
 class Refresh(NamedTuple):
@@ -168,7 +173,7 @@ class Surroundings:
 
 @dataclass(frozen=True, slots=True)
 class Callers:
-    """The state kept outside the frontends, such as waiting produces, pending reads and cursors."""
+    """All remaining state: work in progress, consumers' cursors, and what repairs keep track of."""
 
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
     """The produces that wait for a seal, after a refusal caused by their frontend's own fence."""
@@ -209,14 +214,11 @@ class Setup:
     holes: frozenset[str] | None = None
     """The known holes whose triggers are reported; None for all."""
     is_today: bool = False
-    """Whether frontends are called as in today's Malachi, and not as documented.
-
-    The rules for that are `today.with_todays_behaviour`.
-    """
-    is_joined: bool = True
+    """Whether frontends are called as in today's Malachi (`calls/todays_rules.py`)."""
+    has_instant_delivery: bool = True
     """Whether a message between brokers, or an order to one, arrives in the step that sends it."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of the state variables."""
+        """The names of the state variables. The last, `history`, is the observer's."""
         return (*self.frontends, *SHARED, "history")

@@ -95,19 +95,17 @@ class Sent:
     late: tuple[Task, ...]
     """Messages that nobody waits for."""
     restarted: tuple[str, ...] = ()
-    """The frontends that have restarted. States do not count restarts: see `outdated`."""
+    """The frontends that have restarted. States do not count restarts: see `mark_stale`."""
 
     def mark_stale(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
         """Return the tasks, marking as stale each message whose frontend restarted in this step."""
-        return (
-            tuple(
-                each._replace(incarnation=STALE)
-                if each.incarnation == 0 and each.front in self.restarted
-                else each
-                for each in tasks
-            )
-            if self.restarted
-            else tasks
+        if not self.restarted:
+            return tasks
+        return tuple(
+            each._replace(incarnation=STALE)
+            if each.incarnation == 0 and each.front in self.restarted
+            else each
+            for each in tasks
         )
 
 
@@ -173,7 +171,7 @@ class _Call(NamedTuple):
     """An act or a message to run, with the faults to inject into it."""
 
     task: Task
-    is_whole: bool
+    is_atomic: bool
     fault_at: int | None
     scripted: tuple[str, ...]
 
@@ -352,7 +350,7 @@ class Stepper:
         return found
 
     def _without_fault(self, work: Work) -> Work:
-        """Return the interned work that has only the task of `work`, and so no fault."""
+        """Return the `Work` that runs the same task without a fault."""
         key = (work,)
         return self._kept.get(key) or self._kept.setdefault(key, self.intern_work(work.task))  # type: ignore[no-any-return]
 
@@ -448,7 +446,7 @@ class Stepper:
     def _run_uncached(self, call: _Call, reads: Reads) -> Done:
         self.runs += 1
         cluster = _Watched(self, reads)
-        cluster.is_whole, cluster.fault_at = call.is_whole, call.fault_at
+        cluster.is_atomic, cluster.fault_at = call.is_atomic, call.fault_at
         cluster.scripted = list(call.scripted)
         cluster.perform(call.task)
         sent = self._intern(Sent, (*cluster.following,), (*cluster.late,), cluster.restarted)

@@ -35,7 +35,7 @@ class Transfer(NamedTuple):
 
 
 def may_seal(cluster: Cluster, tail: Tail) -> bool:
-    """Return False only if REP-20 is on and too few undamaged replicas hold a listed segment."""
+    """Return whether enough replicas hold a tail to seal it. Without REP-20, any number does."""
     rule, segment_id = cluster.rules.may_seal, tail.segment_id
     if rule is None or (segment := segment_entry(cluster.control, segment_id)) is None:
         return True
@@ -68,7 +68,7 @@ def _continue_write_back(cluster: Cluster, transfers: tuple[Transfer, ...], afte
     """Send the next transfer; if none is left, run `after`, unless a restart cancelled it."""
     if transfers:
         cluster.send(tail_is_written_back, transfers, after)
-    elif not cluster.is_stale or after.name in ARRIVING:
+    elif not cluster.has_sender_restarted or after.name in ARRIVING:
         TASKS[after.name](cluster, *after.given)
 
 

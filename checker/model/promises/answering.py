@@ -187,7 +187,7 @@ class ClientAnswers:
         return self.history.topic_of(range_id).by_offset.get(range_id, {}).get(offset, [])
 
     def _has_expired(self, source: RangeId, passed: Passed) -> bool:
-        """Return whether a passed offset is not stored, and had a batch in a removed segment."""
+        """Return whether a record that a consumer has passed was removed with its segment."""
         batches = self._batches_at(source, passed.offset)
         return not passed.is_stored and any(
             it.said.segment_id in self.history.gone for it in batches

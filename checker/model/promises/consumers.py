@@ -47,7 +47,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
 
 
 def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
-    """Mark the records in `got` as seen; return the extended stream, saved for a named consumer."""
+    """Add new pages to what a consumer has got from a range, and return the whole stream."""
     key = (fact.consumer, got.range_id)
     mark = observer.history.bookmarks.get(key, Bookmark())
     records = [one for page in got.pages for one in page.records]
@@ -87,7 +87,7 @@ def deleted_records(observer: Observation, fact: facts.Consuming) -> frozenset[W
 def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
-    """Yield the records, adding a suffix to each network duplicate that is not yet in `mark`."""
+    """Yield the records, marking those that the network duplicated so that they count as new."""
     written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:
@@ -101,7 +101,7 @@ def mark_duplicates(
 
 
 def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
-    """Yield the skips; in range 0, cut offsets below `first_offset` from skips of known size."""
+    """Yield the skips without the offsets below `first_offset`, which never held a record."""
     for skip in skips:
         below = observer.configuration.first_offset - skip.from_offset
         if below <= 0 or skip.source_range_id.seq or skip.offsets is None:

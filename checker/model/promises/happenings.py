@@ -1,4 +1,4 @@
-"""The cluster's internal events, which clients do not see.
+"""The happenings: the cluster's internal events. Unlike facts, they never reach the observer.
 
 `cluster/holes.py` and `cluster/monitors.py` inspect them.
 """
@@ -81,7 +81,7 @@ class Installed(NamedTuple):
     unread: frozenset[VnodeId]
 
 
-class TurnedAway(NamedTuple):
+class BatchRefused(NamedTuple):
     """A frontend learns that a segment, which is already sealed, has refused its batch."""
 
     segment_id: SegmentId
@@ -120,7 +120,7 @@ class Passed(NamedTuple):
     view: View
 
 
-class Aimed(NamedTuple):
+class BatchSent(NamedTuple):
     """A frontend sends a batch to a segment."""
 
     segment_id: SegmentId
@@ -171,7 +171,7 @@ class Removed(NamedTuple):
     left: Log | None
 
 
-class Swept(NamedTuple):
+class OrphansChosen(NamedTuple):
     """The sweep for orphans has chosen which of the stored segments to delete."""
 
     metadata: Metadata
@@ -220,7 +220,7 @@ class Doubting(NamedTuple):
     is_refused: bool
 
 
-class Counted(NamedTuple):
+class VersionCounted(NamedTuple):
     """The control plane has judged an operator's command, and so may have a new version."""
 
     reply: CommandReply
@@ -244,23 +244,23 @@ Happening = (
     | Copied
     | Turned
     | Installed
-    | TurnedAway
+    | BatchRefused
     | Promised
     | Paged
     | Unanswered
     | Served
     | Passed
-    | Aimed
+    | BatchSent
     | Read
     | FailingOver
     | Probed
     | Removed
-    | Swept
+    | OrphansChosen
     | Missed
     | Measured
     | Naming
     | Cleared
     | Doubting
-    | Counted
+    | VersionCounted
     | Landed
 )

@@ -23,11 +23,7 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
 
 
 def check_answers(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
-    """Check answers to clients, and return two sets of invariant names.
-
-    The first has the invariants that some answer breaks, the second those whose precondition some
-    answer meets.
-    """
+    """Return the names of the invariants that answers break, and of those that apply to them."""
     broken, met = set[str](), set[str]()
     for answer in answers:
         for invariant in JUDGES[type(answer)]:

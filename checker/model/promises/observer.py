@@ -3,6 +3,7 @@
 It records what clients were told, and what each frontend has been told. From that it decides which
 records a frontend must deliver to its consumers, and whether a request has a valid reason to fail.
 The cluster never reads the observer's state, so observing changes no run.
+This module only dispatches: the handlers are in `SUBJECTS`. Begin with `records.py`.
 """
 
 from collections.abc import Callable, Iterable, Mapping

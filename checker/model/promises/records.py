@@ -1,4 +1,9 @@
-"""Follows each record from its produce to its removal."""
+"""Follows each record from its produce to its removal.
+
+`observer.py` passes each fact to the `on_` function for its class, which updates the history and
+may add answers. `on_disks`, for example, turns the fact `OnDisks` into the answer `Holding`. That
+goes to each promise whose parameter has this type: here, `no_acknowledged_record_is_lost`.
+"""
 
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import excuse_pending, may_fail
@@ -12,11 +17,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 def on_requested(observer: Observation, fact: facts.Requested) -> None:
-    """Note the delivery order of a produce's records, and whether they have an excuse to fail.
-
-    They come after the acknowledged records of their key, and keep their order within the
-    batch.
-    """
+    """Note which records a new produce must be delivered after, and whether it may fail."""
     history, pairs = observer.history, set[tuple[bytes, bytes]]()
     earlier = [(key, value) for topic, key, value in history.newest if topic == fact.topic]
     for record in fact.records:
@@ -32,15 +33,12 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
 def on_stored(observer: Observation, fact: facts.Stored) -> None:
     """Record where records are stored; those of a topic being wiped count as deleted."""
     history, segment_id = observer.history, fact.segment_id
-    position, keyspace = (
-        observer.configuration.options.position_fun,
-        observer.configuration.keyspace,
-    )
+    position = observer.configuration.options.position_fun
     mark = DUPLICATE if fact.is_duplicate else b""
     stored = {
         Written(
             each.value + mark,
-            position(each.key, keyspace),
+            position(each.key, observer.configuration.keyspace),
             segment_id.range_id,
             Offset(each.offset or 0),
             replace(each, value=each.value + mark) if mark else each,
@@ -56,7 +54,7 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
-    """Queue the reply for the invariants; promise its records, unless any of them was deleted."""
+    """Note that records are now promised and due, and give the invariants the producer's answer."""
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
@@ -130,10 +128,7 @@ def on_move_asked(observer: Observation, fact: facts.MoveAsked) -> None:
 
 
 def on_expired(observer: Observation, fact: facts.Expired) -> None:
-    """Record the expired records, and allow all pending produces to fail.
-
-    They may fail because retention can remove a segment while a produce is in progress.
-    """
+    """Note the expired records, and excuse all pending produces, whose segment may be gone."""
     history, range_id = observer.history, fact.segment_id.range_id
     places = {(each.value, each.offset) for each in fact.records}
     gone = {
@@ -146,7 +141,7 @@ def on_expired(observer: Observation, fact: facts.Expired) -> None:
 
 
 def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
-    """If a topic's deletion was requested, stop requiring its data; let pending produces fail."""
+    """Drop all promises about a deleted topic, but only if an operator asked for the deletion."""
     history = observer.history
     if fact.topic not in history.doomed:
         return

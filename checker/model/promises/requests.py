@@ -25,7 +25,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 
 
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
-    """If sealed segments refused this frontend, report whether its batch goes to one of them."""
+    """Tell the invariants whether a batch goes back to a sealed segment that has refused one."""
     if refusing := observer.exposure.refusing:
         observer.answers.append(Retry(fact.segment_id in refusing))
 
@@ -61,11 +61,7 @@ def on_set(observer: Observation, fact: facts.Set) -> None:
 
 
 def on_shown(observer: Observation, fact: facts.Shown) -> None:
-    """Tell the invariants each looked-up value and its allowed values; note the version seen.
-
-    A keyspace, policy or position must not be older than the version that the frontend has been
-    told.
-    """
+    """Give the invariants each looked-up value, which must be no older than the frontend knew."""
     versions = observer.exposure.versions
     for key, answer in fact.values:
         oldest = versions.get(key, 0)
@@ -81,10 +77,7 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
 
 
 def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
-    """[RNG-25] Require that a commit leaves its group no position in a split or merged range.
-
-    After a commit there must be none.
-    """
+    """[RNG-25] Require that a commit leaves its group no position in a split or merged range."""
     observer.answers.append(Lookup(fact.left, (frozenset(),)))
 
 

@@ -87,7 +87,7 @@ class Protocol:
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
 
     def shrink_run(self, seed: int) -> Script:
-        """Replay a seed's failing run; return a shrunk script that shares a violation with it."""
+        """Return a short script that breaks one of the invariants that a seed's run breaks."""
         failed = self.play(seed)
         broken = self.new_violations(failed)
         new_player = partial(self.new_player, seed)

@@ -77,21 +77,18 @@ def draw_cluster(dice: Dice) -> Script:
 def draw_mix(dice: Dice, script: Script) -> Mix:
     """Draw the kinds of acts and faults of a run, and their rates."""
     kinds = [kind for kind, weight in USUAL.items() if dice.flip(0.85) for _ in range(weight)]
-    choices = [
-        *kinds_of_acts(),
-        "topic",
-        "commit",
-        "expire",
-        "reshape",
-        *OF_REPLICAS * 2 * (script.replicas > 1),
-        *["membership"] * 6 * bool(script.racks),
-    ]
+    choices = [*kinds_of_acts(), "topic", "commit", "expire", "reshape"]
+    if script.replicas > 1:
+        choices += OF_REPLICAS * 2
+    if script.racks:
+        choices += ["membership"] * 6
     own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
-    own += ["stop"] * ("heal" in own)  # there is little to heal without it
+    if "heal" in own:
+        own.append("stop")  # there is little to heal without it
     kinds += [kind for kind in own for _ in range(dice.pick((2, 3, 5)))]
     acts = []
     for kind in dict.fromkeys(kinds):
-        weighted = [each for each in acts_of(kind) for _ in range(1 + 2 * each.is_searched)]
+        weighted = [each for each in acts_of(kind) for _ in range(3 if each.is_searched else 1)]
         acts += [dice.pick(weighted) for _ in range(2 * kinds.count(kind))]
     troubled = frozenset(it for it in dict.fromkeys(kinds) if dice.flip(0.7 if it in own else 0.5))
     share = dice.pick((0.15, 0.3, 0.5))
@@ -140,14 +137,15 @@ class Drawer:
                 if dice.flip(0.3):
                     return line
             elif line:
-                return line + " at once" * (act.kind not in mix.troubled and dice.flip(0.5))
+                is_atomic = act.kind not in mix.troubled and dice.flip(0.5)
+                return f"{line} at once" if is_atomic else line
         return ""
 
     def _begin_act(self, line: str) -> None:
         """Begin the act of a line, with a random frontend for `F`, unless an invariant broke."""
         if line and not self._player.broken:
             line = line.replace("F", self._dice.pick(self._player.setup.frontends))
-            self._acts.append(ACTS[parse_task(line, is_whole=False).name])
+            self._acts.append(ACTS[parse_task(line, is_atomic=False).name])
             self._run_step(RunStep(len(self._acts), line))
 
     def _deliver_due_messages(self) -> None:
@@ -158,7 +156,8 @@ class Drawer:
             at = self._dice.pick(due)
             act, _, is_late = self._due.pop(at)
             self._run_step(RunStep(act, "", 1 + sum(each == act for each, _, _ in self._due[:at])))
-            self._suspects += [self._player.name] * is_late
+            if is_late:
+                self._suspects.append(self._player.name)
         self._probe_frontends()
 
     def _probe_frontends(self) -> None:
@@ -182,7 +181,8 @@ class Drawer:
         share = 1 if self._acts[step.act - 1].kind in mix.troubled else 0.1
         fault_rate, delay_rate = share * mix.fault_rate, share * mix.delay_rate
         player.play(step, lambda kind: kind in mix.faults and dice.flip(fault_rate))
-        self._suspects += [player.name] * bool(player.played[-1].step.faults)
+        if player.played[-1].step.faults:
+            self._suspects.append(player.name)
         for rate in [delay_rate] * len(player.following) + [0.7] * len(player.late):
             delay = dice.pick(DELAYS) if dice.flip(rate) else 0
             self._due.append((step.act, self._time + delay, delay > 0))

@@ -25,7 +25,7 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
 
 
 def impossible_steps(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
-    """Play a script's `steps`; yield each whose message or fault is missing, with the reason."""
+    """Yield each of a script's `steps` whose message or fault cannot happen, with the reason."""
     player = Player(script, rules)
     for line in script.steps:
         if not player.broken:

@@ -57,7 +57,7 @@ class Player(Cluster):
         """Return the current state as a `Situation` in which acts offer all sensible arguments."""
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, wipes = not self.messages, self.callers.wipes
-        return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
+        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, wipes=wipes)
 
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
@@ -78,7 +78,7 @@ class Player(Cluster):
             self.play(parse_step(self.messages[0].words))
         self.is_audited = not self.broken
         for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
-            self.run_and_judge(parse_task(line, is_whole=True))
+            self.run_and_judge(parse_task(line, is_atomic=True))
             if self.broken:
                 return
 
@@ -91,8 +91,8 @@ class Player(Cluster):
         return True
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run a task (and its messages, if atomic), set `broken`, and return the messages left."""
-        self.is_whole, self.late, self.facts, self._chances_met = task.is_whole, [], [], []
+        """Run one step, note in `broken` what it breaks, and return the messages that it leaves."""
+        self.is_atomic, self.late, self.facts, self._chances_met = task.is_whole, [], [], []
         self.scripted, pending = task.fault.split(" and ") if task.fault else [], [task]
         while pending:
             self.following, self.possible, self.has_failed = [], [], False

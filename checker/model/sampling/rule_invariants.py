@@ -77,7 +77,7 @@ class TracedPlayer(Player, Traced):
         self._before = Instant(self.control)
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run a task; unless a hole was met, add breaches that no finding explains to `broken`."""
+        """Run and judge one step as `Player` does, and check the invariants of the rules too."""
         sent, found = super().run_and_judge(task), set[str]()
         for event, after, also in () if self.history.holes else self.events:
             for invariant, findings in self._judge.check_event(event, self._before, after, also):
@@ -90,9 +90,9 @@ class TracedPlayer(Player, Traced):
 
 
 def first_violation(script: Script, rules: Rules) -> tuple[int, frozenset[str]]:
-    """Play a script's `steps`; return a number, and the rules' invariants that break first.
+    """Return how many transitions precede a run's last, and the rules' invariants that it breaks.
 
-    The number counts the transitions before the one that breaks them. The audit is one.
+    A run ends at its first violation. The whole audit counts as one transition.
     """
     player = TracedPlayer(script, rules)
     for line in script.steps:

@@ -44,7 +44,7 @@ class Shrinker:
         return self.smallest
 
     def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
-        """If trials remain, play `steps`; keep a simpler run that still fails and return True.
+        """Play a variant of the run, and keep it if it is simpler and fails. Return True if kept.
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """
@@ -70,7 +70,7 @@ def _is_possible(step: RunStep, player: Player) -> bool:
     """Return whether a step can be taken now: its message is in transit or its act is offered."""
     if not step.line:
         return step.take_task(player.messages)[1] != player.messages
-    offered = ACTS[parse_task(step.line, is_whole=False).name].lines(player.situation())
+    offered = ACTS[parse_task(step.line, is_atomic=False).name].lines(player.situation())
     return not {step.line, step.line.removesuffix(" at once")}.isdisjoint(offered)
 
 
@@ -82,7 +82,7 @@ def _run_size(player: Player) -> tuple[int, ...]:
 
 
 def _simpler_clusters(script: Script) -> Iterator[Script]:
-    """Yield variants of a script's cluster, each with one setting made simpler."""
+    """Yield variants of a script with a simpler cluster, such as one with fewer brokers."""
     if script.racks:
         yield replace(script, racks="", is_hard=True)
     for name in ("frontends", "vnodes", "roll_at", "leaders"):

@@ -143,7 +143,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
         window=WINDOW,
         first_offset=shape.first_offset,
         most_pages=100 + 8 * shape.actions,
-        is_joined=not REPAIRS.keys() <= {*shape.repairs},
+        has_instant_delivery=not REPAIRS.keys() <= {*shape.repairs},
     )
 
 
@@ -195,7 +195,7 @@ class Simulation(Traced):
         """Return the present state as a `Situation`, which decides what acts are possible."""
         seen = self.control, self.disks, self.surroundings, self._used
         is_idle, wipes = not self._queue, self.callers.wipes
-        return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
+        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, wipes=wipes)
 
     def begin(self, action: Action) -> None:
         """Begin a scheduled action with arguments drawn from its seed, if it is possible now."""
@@ -206,7 +206,7 @@ class Simulation(Traced):
             self._show_no_replicas(action.frontend, now)
         elif lines := [each for each in offered if not LEFT_OUT.search(each)]:
             line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
-            task = parse_task(line, is_whole=False)
+            task = parse_task(line, is_atomic=False)
             self._used = self._used.after(task, self.setup.frontends)
             self.step(task, action)
 
@@ -237,7 +237,7 @@ class Simulation(Traced):
     def run_lines(self, *lines: str) -> None:
         """Run script lines without faults, delivering each one's messages before the next."""
         for line in lines:
-            self.step(parse_task(line, is_whole=True))
+            self.step(parse_task(line, is_atomic=True))
 
     # Time
 
@@ -350,7 +350,7 @@ class Simulation(Traced):
 
     def injects_fault(self, kind: str, phrase: str) -> bool:
         """Decide at random whether a fault happens; if so, add it to the run's description."""
-        if self.is_whole or kind not in CHANCES or not self._draw_fault(*CHANCES[kind]):
+        if self.is_atomic or kind not in CHANCES or not self._draw_fault(*CHANCES[kind]):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
             return False

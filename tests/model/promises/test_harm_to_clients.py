@@ -140,7 +140,7 @@ def test_every_act_is_searched_and_stands_in_the_manual():
         line.split("|")[1]
         for line in MANUAL.partition("| act |")[2].partition("\n\n")[0].splitlines()[2:]
     ]
-    shown = {parse_task(each, is_whole=True).name for each in re.findall("`(.+?)`", "".join(rows))}
+    shown = {parse_task(each, is_atomic=True).name for each in re.findall("`(.+?)`", "".join(rows))}
 
     written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
 
@@ -158,10 +158,10 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
         line = " ".join(filter(None, words))
         fitting = [name for name, act in ACTS.items() if re.fullmatch(act.phrase, line)]
         if fitting:
-            assert [parse_task(line, is_whole=False).name] == fitting
+            assert [parse_task(line, is_atomic=False).name] == fitting
         else:
             with pytest.raises(ValueError, match=re.escape(repr(line))):
-                parse_task(line, is_whole=False)
+                parse_task(line, is_atomic=False)
 
 
 @pytest.mark.parametrize("name", ["a0", "a_", "a-"])

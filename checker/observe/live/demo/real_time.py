@@ -118,7 +118,7 @@ class RunningCluster(Cluster):
         """Set the simulated clock to the real time, and make `front` the current frontend."""
         self.set_surroundings(now=vocabulary.Millis(1 + int((monotonic() - self._began) * 1000)))
         self.switch_to(front)
-        self.is_stale = False
+        self.has_sender_restarted = False
 
     def _send_messages(self) -> None:
         """Schedule each message of the last step for delivery after a random delay.
