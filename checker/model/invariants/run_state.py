@@ -94,9 +94,11 @@ class RunState(Queries):
         history.record_commands(self.event, old, new)
         self.gone = history.gone
         if old is not new:
-            moves = DeleteTopic | ExtractTopic | InsertTopic
-            is_moved = any(isinstance(it, moves) for it, _ in commands_in(self.event))
-            self.replaced = (*topics_in(old), *topics_in(new)) if is_moved else ()
+            self.replaced = tuple(
+                it.export.name if isinstance(it, InsertTopic) else it.topic
+                for it, _ in commands_in(self.event)
+                if isinstance(it, DeleteTopic | ExtractTopic | InsertTopic)
+            )
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
                 history.record_segment_changes(range_id, old, new)

@@ -14,7 +14,11 @@ from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
 from malachi_model.checker.model.sampling.campaign import Protocol
-from malachi_model.checker.model.sampling.rule_invariants import REPLACED, laws_in_force
+from malachi_model.checker.model.sampling.rule_invariants import (
+    REPLACED,
+    first_violation,
+    laws_in_force,
+)
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import (
     model_named,
@@ -23,6 +27,7 @@ from malachi_model.checker.model.scopes.naming import (
 )
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
+from malachi_model.reference import controlplane
 
 ALL = frozenset(REPAIRS)
 
@@ -234,3 +239,17 @@ def test_a_step_without_its_message_says_so():
     trace = search(model_named(name_of_run(script, ALL))).trace
 
     assert trace.moves[1].label == "1: goes on: it has no such message under way"
+
+
+def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monkeypatch):
+    delete = controlplane.delete_topic
+    script = Script(vnodes=1, steps=("1: f1 creates u at once", "2: f1 deletes u at once"))
+    assert not first_violation(script, Protocol(ALL).rules)[1]
+
+    def delete_both(metadata, command):
+        return delete(delete(metadata, replace(command, topic="t"))[0], command)
+
+    monkeypatch.setattr(controlplane, "delete_topic", delete_both)
+    _, broken = first_violation(script, Protocol(ALL).rules)
+
+    assert "a_range_that_was_listed_keeps_its_block" in broken
