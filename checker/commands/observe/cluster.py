@@ -282,7 +282,9 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
 
 def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
     """Parse a comma-separated choice among the `known` names, which defaults to all of them."""
-    names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
+    names = (
+        known if text is None else [it for it in map(str.strip, text.split(",")) if it != "none"]
+    )
     for name in names:
         if name not in known:
             raise unknown_name(noun, name, known, "malachi-model cluster --help")

@@ -466,9 +466,16 @@ def uses_earlier_message(step: AnyStep) -> bool:
         case MessageStep():
             return True
         case CallStep(call="store_append" | "store_force"):
-            return "'from'" in repr(step.args.get("records"))
+            return has_reference(step.args.get("records"))
         case _:
             return False
+
+
+def has_reference(term: Term) -> bool:
+    """Return whether an argument refers to a saved reply, at any depth."""
+    if isinstance(term, dict):
+        return "from" in term or any(map(has_reference, term.values()))
+    return isinstance(term, list) and any(map(has_reference, term))
 
 
 def injected_errors(step: AnyStep) -> Iterator[str]:

@@ -149,7 +149,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
         exported = ExportedRun(itf_text(content), None, str(error))
     if not is_scripted(model.name):
         return exported
-    with suppress(MalformedError):  # then no calls bring the run about, as `ulimit_hint` says
+    with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
         made = transcript_of(model, trace, name, has_replicas=True)
         if made.departs_at is not None:  # later steps would script answers that no longer fit
             taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]

@@ -342,6 +342,8 @@ class MutationRun:
             requests += [{"probe": chunk} for chunk in chunks]
         for done, (_, answer) in enumerate(pool.run_requests(requests)):
             self.show(f"asking what tests and searches reach: {done + 1} of {len(requests)}")
+            if "probed" not in answer:
+                raise PoolError("a test or a search ends its process without any mutant: fix it")
             for each in answer["probed"]:
                 self.journal.append_line("probed", each)
         probed = self.journal.entries("probed")

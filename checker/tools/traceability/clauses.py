@@ -265,6 +265,7 @@ def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker 
     code, tests = code_by_clause(), citing_tests_by_clause()
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
+        yield from ((clause, None) for clause in wanted)
         return
     with Pool(ROOT, pages, 1) as pool:
         for clause in wanted:

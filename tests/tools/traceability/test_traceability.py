@@ -194,3 +194,10 @@ def test_the_command_shows_the_clauses_that_are_named(capsys: pytest.CaptureFixt
 def test_no_clause_call_act_or_promise_lacks_a_part(capsys: pytest.CaptureFixture[str]) -> None:
     """The guide "Change a rule" shows the lines for a feature that lacks some."""
     assert (run(["spec", "--missing"]), capsys.readouterr().out) == (Exit.OK, "0 parts missing\n")
+
+
+def test_a_clause_that_no_test_cites_is_reported_as_lacking_a_mutant(monkeypatch):
+    monkeypatch.setattr(breaking, "citing_tests_by_clause", dict)
+    monkeypatch.setattr(breaking, "mutants_of", lambda _: [])
+
+    assert [*breaking.find_breaking_mutants(["ROL-7"])] == [("ROL-7", None)]
