@@ -210,7 +210,7 @@ def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
     if len({answers.get(each) for each in replicas}) == 1:
         return
     asked = "recovery: where does your copy end?"
-    for each in replicas:
+    for each in replicas if measured.asks_followers else replicas[:1]:
         if each in answers:
             yield Message("says", front, each, asked)
             yield Message("answers", each, front, f"ends at {answers[each]}")

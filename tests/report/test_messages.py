@@ -111,6 +111,14 @@ def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it
 
 
 @pytest.mark.slow
+def test_a_recovery_asks_followers_only_for_a_horizon():
+    restart, _, settling, _ = diagram_of_finding("F83").steps[3:]
+
+    assert {to for _, to, text in arrows(restart) if "recovery" in text} == {"b1", "b2", "b3"}
+    assert {to for _, to, text in arrows(settling) if "recovery" in text} == {"b1"}
+
+
+@pytest.mark.slow
 def test_the_coordinator_acts_from_the_lane_of_its_frontend():
     failover = diagram_of_finding("F71").steps[3]
 

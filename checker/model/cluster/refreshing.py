@@ -299,7 +299,8 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
             _send_tail_to_followers(cluster, segment_id, segment)
             answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
-            cluster.emit(Measured(segment, answers, end))
+            asks_followers = cluster.rules.recovered_end is not calling.recovered_end
+            cluster.emit(Measured(segment, answers, end, asks_followers))
             holders = sum(each >= own for each in answers.values())
             if len(answers) < len(replicas) and 2 * holders <= len(replicas):
                 unconfirmed[segment_id] = own

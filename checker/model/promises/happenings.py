@@ -188,11 +188,13 @@ class Missed(NamedTuple):
 
 
 class Measured(NamedTuple):
-    """A recovery has asked the replicas of a head where they end, and has chosen a horizon."""
+    """A recovery has chosen a head's end. `answers` says where each live replica ends."""
 
     segment: Segment
     answers: Mapping[Broker, Offset]
     end: Offset | None
+    asks_followers: bool = True
+    """False if only the primary was asked, as in the documented protocol."""
 
 
 class Naming(NamedTuple):
