@@ -1,6 +1,6 @@
 """A report on one of Malachi's bugs in Markdown, with the sections of Malachi's issue template."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from textwrap import dedent, fill
 
@@ -12,17 +12,24 @@ from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.explanations import explain_finding
 from malachi_model.checker.report.exunit.elixir_files import HELPER, IMITATED, exunit_test
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
-from malachi_model.checker.report.hole_overview import NEW_COMMANDS, WIDTH, planned_repairs
-from malachi_model.checker.report.sequence_diagrams import legend_of
+from malachi_model.checker.report.hole_overview import (
+    NEW_COMMANDS,
+    WIDTH,
+    earlier_fixes,
+    planned_repairs,
+)
+from malachi_model.checker.report.sequence_diagrams import legend_of, sequence_svg
 
 ONE_NODE = "`f1` and `b1` are one node."
 MODEL_DIFFERS = (
     "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams, and"
     " read with `fetch_range` or a consume stream, not `read_consume`, which ignores the horizon."
-    " Its recovery probes a segment one tick after the refresh that shows it, or at once after a"
-    " restart, and asks only the primary (`probe_ends/1`)."
-    " Only the primary's node asks followers, while it knows no horizon (`probe_horizons/2`)."
 )
+RECOVERY_DIFFERS = (
+    "In `BrokerServer` at {commit:.8}, a recovery probes a segment one tick after the refresh that"
+    " shows it, or at once after a restart, and asks only the primary (`probe_ends/1`). Only the"
+    " primary's node asks followers, while it knows no horizon (`probe_horizons/2`)."
+).format(commit=source_of("BrokerServer")[1])
 WHAT_RAN = {
     "run": "a copy of Malachi's `Broker` and `Metadata`, under imitated servers and stores",
     "read": "no Malachi code that is at fault; the model was compared with the source",
@@ -57,6 +64,10 @@ def _code_block(text: str, language: str = "") -> str:
     return f"```{language}\n{text.strip()}\n```"
 
 
+def _code_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{each}`" for each in names)
+
+
 def _source_link(place: str) -> str:
     """Return Markdown that names a Malachi function and links its file at the commit we read."""
     file, commit = source_of(place)
@@ -68,7 +79,7 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
     yield f"**{bug.seen_as}**"
     if bug.hole:
         yield f"{bug.hole.way} (A frontend is a node's `BrokerServer`, and its view is the cache.)"
-    yield f"What it takes, at the commits linked below: {bug.needs}"
+    yield f"What it takes: {bug.needs}"
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
     yield "### Place"
@@ -84,12 +95,19 @@ def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
 def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield the text of a finding's run as today's Malachi makes the calls, step by step."""
     shown = _displayed_run(status, run)
-    yield f"The run of {status.finding}, as Malachi makes the calls. {ONE_NODE}"
+    yield f"The shortest run in our model of Malachi's callers. {ONE_NODE}"
     yield from (fill(each, WIDTH) for each in shown.legend)
     for number, (label, _) in enumerate(shown.steps, 1):
         yield f"{number}. {label}"
         yield from (f"     {line}" for line in shown.message_lines(number))
     yield f"This breaks a promise: {run.trace.law.sentence}"
+
+
+def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
+    """Return the run that `run_lines` tells as a sequence diagram in SVG."""
+    scene = _displayed_run(status, run).scene
+    assert scene is not None, "a displayed counterexample has a diagram"
+    return sequence_svg(scene, title, [f"This breaks a promise: {run.trace.law.sentence}"])
 
 
 def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
@@ -101,6 +119,8 @@ def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Itera
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     yield f"The last step breaks a promise: {run.trace.law.sentence}"
     yield from (_code_block(shown.diagram, "mermaid"), MODEL_DIFFERS)
+    if "recovery" in shown.diagram:
+        yield RECOVERY_DIFFERS
     yield "The model checker `malachi-model` searches this run again, and prints it:"
     yield _code_block(f"malachi-model findings {bug.name}", "sh")
 
@@ -115,11 +135,17 @@ def _evidence_items(bug: Bug) -> Iterator[str]:
 
 def _fix_options(bug: Bug) -> Iterator[str]:
     """Yield the ways to deal with a bug as lettered paragraphs, then the recommendation."""
-    steps = [
-        f"{number}. `{step.name}`, in {', '.join(f'`{it}`' for it in step.places)}."
-        f" {step.change} Cost: {step.cost}."
-        for number, step in enumerate(planned_repairs(bug), 1)
+    changes = [
+        f"`{it.name}`, in {_code_list(it.places)}. {it.title}, which this repair makes more"
+        f" likely. {it.fix}"
+        for it in earlier_fixes(bug)
     ]
+    for step in planned_repairs(bug):
+        why = "" if step.name in bug.repairs else " The next change builds on it."
+        changes.append(
+            f"`{step.name}`, in {_code_list(step.places)}. {step.change} Cost: {step.cost}.{why}"
+        )
+    steps = [f"{number}. {change}" for number, change in enumerate(changes, 1)]
     repair = "\n".join(("Make these changes, in this order.\n", *steps)) if steps else bug.fix
     options = [f"Repair it.** {repair}"]
     options += [f"A smaller fix.** {bug.instead}"] if bug.instead else []
@@ -133,7 +159,7 @@ def _fix_options(bug: Bug) -> Iterator[str]:
 def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what is assumed in a bug's report, and what its repair could break."""
     yield from [bug.doubt] if bug.doubt else ()
-    yield "The files were read at different commits, and a later one may have fixed this."
+    yield "The files were read at different commits, so no one version is shown to have all of it."
     yield "The fix has never run in Malachi, and its cost was not measured."
     if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):
         yield NEW_COMMANDS

@@ -15,7 +15,8 @@ COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 LEGEND = (
     "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
     " which also chose the order. modelled: in the model alone. None was seen on a running cluster."
-    " The files were read at commits of several versions; each place names its own."
+    " The files were read at commits of several versions; each place names its own. +1: and one"
+    " more repair."
 )
 SUBJECTS: Mapping[str, Bug | Hole] = {
     **BUGS,
@@ -75,11 +76,17 @@ def planned_repairs(bug: Bug) -> list[PlannedRepair]:
     return [each for each in PLAN.values() if each.name in needed]
 
 
+def earlier_fixes(bug: Bug) -> list[Bug]:
+    """Return the bugs whose local fixes have to come before a bug's repairs."""
+    return [BUGS[name] for step in planned_repairs(bug) for name in step.after]
+
+
 def _facts_of_bug(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe one of Malachi's bugs, by heading."""
     hole = bug.hole
     places = [f"{place_in_words(place)}: {fault}" for place, fault in bug.places.items()]
-    needed = [f"step {it.number}, {it.name}" for it in planned_repairs(bug)]
+    needed = [f"the local fix of {it.name}" for it in earlier_fixes(bug)]
+    needed += [f"{it.name} (step {it.number} of the plan)" for it in planned_repairs(bug)]
     changes = " ".join(PLAN[each].change for each in bug.repairs)
     facts = {
         "What happens": hole.way if hole else "",
@@ -89,7 +96,8 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         **{f"Place {number}": text for number, text in enumerate(places, 1)},
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "Scenarios": ", ".join(bug.scenarios),
-        "The repair": bug.fix or f"{changes} In the plan: {'; '.join(needed)}.",
+        "The repair": bug.fix or changes,
+        "Order of work": ", then ".join(needed),
         "A smaller fix": bug.instead,
     }
     return {heading: text for heading, text in facts.items() if text}
@@ -119,11 +127,11 @@ def finding_lines(subject: Bug | Hole) -> dict[str, str]:
     return lines
 
 
-def description_lines(subject: Bug | Hole) -> Iterator[str]:
-    """Yield the full text on a bug or a hole, with a line for each of its findings."""
+def description_lines(subject: Bug | Hole, *, has_findings: bool = True) -> Iterator[str]:
+    """Yield the text on a bug or a hole, and by default a line for each of its findings."""
     yield f"{subject.name}: {subject.title}"
     yield from fact_lines(facts_of(subject))
-    for place, (name, text) in enumerate(finding_lines(subject).items()):
+    for place, (name, text) in enumerate(finding_lines(subject).items() if has_findings else ()):
         yield hanging_paragraph(f"{'' if place else 'Findings':<16}{name:<5}", text)
 
 
@@ -154,7 +162,8 @@ def plan_lines() -> Iterator[str]:
     yield from ("", "First the local fixes, which need nothing else:")
     for bug in (each for each in BUGS.values() if each.fix):
         places = ", ".join(map(place_in_words, bug.places))
-        facts = {"Where": places, "Change": bug.fix, "Turns green": ", ".join(bug.scenarios)}
+        tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
+        facts = {"Where": places, "Change": bug.fix, "Turns green": tests}
         yield from ("", bug.name, *fact_lines(facts))
     yield from ("", "Then the repairs of the protocol:")
     for step in PLAN.values():
@@ -170,7 +179,7 @@ def facts_of_step(step: PlannedRepair) -> dict[str, str]:
     tests = " ".join(f"--only finding:{each}" for each in step.tests)
     return {
         "Where": ", ".join(map(place_in_words, step.places)),
-        "Change": step.change,
+        "Change": " ".join([*(f"First fix {each}." for each in step.after), step.change]),
         "Cost": step.cost,
         "Closes": ", ".join(step.closes) or f"no bug in full; it is needed for {', '.join(later)}",
         "Turns green": (f"mix test {tests}" if tests else "no test")

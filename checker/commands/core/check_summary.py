@@ -58,7 +58,7 @@ def passed_lines(
         reached = f"{len(holes)} of the {len(CAUSES)} known ones"
         yield f"Without repairs, the protocol has holes: this run reached {reached}."
     if losing:
-        which = "It" if len(holes) == 1 else f"{len(losing)} of them"
+        which = "It" if len(holes) == 1 else f"At least {len(losing)} of them"
         yield f"{which} lost acknowledged records, or hid them from consumers."
     if holes and searched:
         yield "Outside the known holes, no invariant breaks in any scope that was searched."

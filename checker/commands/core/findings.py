@@ -26,7 +26,7 @@ from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
-from malachi_model.checker.report.bug_reports import bug_report, run_lines
+from malachi_model.checker.report.bug_reports import bug_report, run_lines, run_picture
 from malachi_model.checker.report.checklist import checklist
 from malachi_model.checker.report.expectations import RecordResults, print_results
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
@@ -81,8 +81,8 @@ from malachi_model.checker.support.wording import counted
     "tests",
     type=FOLDER,
     metavar="DIR",
-    help="Write a failing ExUnit test for each finding that is real in Malachi into this folder,"
-    " such as test/holes of a checkout. `mix test` runs them.",
+    help="Write a failing ExUnit test for each finding that Malachi's modules have, with or"
+    " without a caller, into this folder, such as test/holes of a checkout. `mix test` runs them.",
 )
 @out_option
 @format_option
@@ -100,8 +100,8 @@ def findings(
     """List the bugs that Malachi has today, the worst first.
 
     NAME is a bug or another hole of the protocol (expired-range): you then see its place and its
-    repair. Or it is a finding (F6), which is one run that shows a hole: you then see that run, and
-    the clauses that allow each step.
+    repair, and --out also draws a bug's run as NAME.svg. Or it is a finding (F6), which is one run
+    that shows a hole: you then see that run, and the clauses that allow each step.
 
     The findings are searched again, and the command fails if a result differs from the recorded
     one. That takes about 10 seconds on two cores.
@@ -128,6 +128,7 @@ def findings(
     runs = {} if searched.unsearched else search_with_todays_callers(statuses)
     code = worst([searched.exit, Exit.BROKEN if runs is None else Exit.OK])
     expectations.save_counterexamples(searched.caught, folder)
+    save_pictures(subjects, runs or {}, folder)
     if form == "json":
         content: dict[str, object] = {"gone": searched.missed, "unsearched": searched.unsearched}
         content |= holes_json(chosen) | bugs_json(chosen, subjects if names else [*BUGS.values()])
@@ -136,7 +137,7 @@ def findings(
     if not names:
         say("\n".join((*table_lines(), *(all_descriptions() if is_whole else ()))))
     for subject in subjects:
-        show_bug_or_hole(subject, runs or {})
+        show_bug_or_hole(subject, runs or {}, is_whole=is_whole)
     show_findings(names, searched, is_whole=is_whole)
     return code
 
@@ -148,9 +149,21 @@ def forbid_mixing(modes: Mapping[str, bool], *, has_others: bool) -> None:
         raise CommandError(f"{given[0]} goes with no other option: leave out the others")
 
 
-def show_bug_or_hole(subject: Bug | Hole, runs: Mapping[str, HarmfulRun]) -> None:
+def save_pictures(
+    named: Sequence[Bug | Hole], runs: Mapping[str, HarmfulRun], folder: Path | None
+) -> None:
+    """If a folder is given, draw into it the run of each named bug that has one in `runs`."""
+    for bug in (each for each in named if isinstance(each, Bug)):
+        if folder and bug.hole and (status := status_of(bug.hole)).finding in runs:
+            picture = run_picture(status, runs[status.finding], bug.title)
+            output.write_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
+
+
+def show_bug_or_hole(
+    subject: Bug | Hole, runs: Mapping[str, HarmfulRun], *, is_whole: bool
+) -> None:
     """Describe a bug or a hole. For a bug, add the run of its main finding if `runs` has it."""
-    say("\n".join(description_lines(subject)))
+    say("\n".join(description_lines(subject, has_findings=is_whole or isinstance(subject, Hole))))
     if isinstance(subject, Bug):
         if subject.hole and (status := status_of(subject.hole)).finding in runs:
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
@@ -171,7 +184,7 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
     print_results(shown, is_told=bool(names))
     gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
     if searched.caught or searched.unsearched:
-        say(f"{counted(len(searched.caught), 'finding')} reproduced{gone}")
+        say(f"{counted(len(searched.caught), 'finding')} reproduced in the model{gone}")
 
 
 def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:

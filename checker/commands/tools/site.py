@@ -67,9 +67,9 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
 def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     """Write every generated picture into FOLDER, by default diagrams/ of the checkout.
 
-    It takes about 20 seconds. There are state diagrams of a segment, a roll and a view, the
-    packages with their imports, and a sequence diagram for each defect and finding. Each is an SVG
-    file with its source in DOT or Mermaid beside it.
+    It needs a checkout, and about 20 seconds. There are state diagrams of a segment, a roll and a
+    view, the packages with their imports, and a sequence diagram for each defect and finding. Each
+    is an SVG file with its source in DOT or Mermaid beside it.
     """
     require_checkout("draw")
     into = output.make_folder(ROOT / "diagrams" if folder is None else folder)

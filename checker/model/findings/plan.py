@@ -23,6 +23,8 @@ class PlannedRepair:
     """The bugs whose last repair this is."""
     tests: Sequence[str]
     """The findings with an ExUnit test whose last repair this is."""
+    after: Sequence[str] = ()
+    """The bugs with a local fix that this repair would make more likely."""
 
 
 def _planned_repairs() -> Iterator[PlannedRepair]:

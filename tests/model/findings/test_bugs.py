@@ -138,6 +138,16 @@ def test_a_named_hole_shows_its_place_and_its_runs_only_with_all(capsys):
     assert "findings F50" in capsys.readouterr().out
 
 
+@pytest.mark.slow
+def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
+    assert run(["findings", "low-horizon", "--out", str(tmp_path)]) == 0
+
+    steps = re.findall(r"(?m)^\d+\. .*", capsys.readouterr().out)
+    assert len(steps) == 7
+    assert re.findall(r">(\d+\. .*?)<", (tmp_path / "low-horizon.svg").read_text()) == steps
+    assert run(["run", str(tmp_path)]) == 0
+
+
 def test_a_bug_that_is_no_hole_selects_no_finding(capsys):
     assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
