@@ -43,7 +43,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import CommandReply, InvalidArgument
 
-_CACHE_IGNORES = ("_noting", "time")  # they measure, and decide nothing
+_CACHE_IGNORES = ("_noting", "hash", "time")  # they measure, and decide nothing
 
 STEPS: Mapping[str, Step] = {
     **frontend_steps.STEPS,
@@ -220,7 +220,7 @@ def prove_step(
         try:
             for path in paths:
                 count += 1
-                shapes.add(frozenset(path.picks.items()))
+                shapes.add(hash(frozenset(path.picks.items())))
                 begun = time.process_time()
                 judged.check_path(name, path)
                 judging += time.process_time() - begun

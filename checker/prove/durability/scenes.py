@@ -68,6 +68,8 @@ from malachi_model.spec.vocabulary import (
     State,
 )
 
+_CACHE_IGNORES = ("id",)  # it tells brokers apart
+
 Value = TypeVar("Value")
 Listed = tuple[SegmentId, Segment]
 
@@ -555,11 +557,12 @@ class AnySubset:
 
     def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
         self.scene, self.name, self.among = scene, name, among
+        self._ids = {*map(id, among)}
 
     def __contains__(self, broker: Broker) -> bool:
-        if not any(broker is each for each in self.among):
+        if id(broker) not in self._ids:
             return any(each in self for each in self.among if each == broker)
-        name = f"{self.name} {broker_number(broker)}"
+        name = f"{self.name} {cast('AnyBroker', broker).name}"
         return self.scene.draw.once(name, lambda _: self.scene.may(name))
 
     def __iter__(self) -> Iterator[Broker]:

@@ -28,10 +28,10 @@ MOST_GROUPS = 5
 class AnyBroker:
     """A broker identified by an unknown integer. Brokers created together are known to differ."""
 
-    __slots__ = ("group", "number")
+    __slots__ = ("group", "name", "number")
 
     def __init__(self, group: str, number: int) -> None:
-        self.group, self.number = group, number
+        self.group, self.name, self.number = group, str(number), number
 
     def __eq__(self, other: object) -> bool:
         if isinstance(other, AnyBroker) and other.group == self.group:
