@@ -50,7 +50,7 @@ def batch_arrives(scene: Scene) -> None:
     it = scene.assume_valid(sent.segment_id)
     scene.assumed.append(equal(written, it.written))
     drawn = {
-        each: scene.copy(sent.segment_id, each, f"copy {n}", 3)
+        each: scene.copy(sent.segment_id, each, f"copy {n}", 2)
         for n, each in enumerate(sent.replica_set)
     }
     before = Map(pair for pair in drawn.items() if pair[1] is not None)

@@ -31,6 +31,7 @@ from malachi_model.checker.support.formulas import (
 from malachi_model.reference import calling, coordinating, repairs
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
+from malachi_model.reference.store import Log
 from malachi_model.spec.commands import (
     SealSegment,
     SetSegmentReplicas,
@@ -38,6 +39,7 @@ from malachi_model.spec.commands import (
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
+    Offset,
     Segment,
     SegmentId,
 )
@@ -197,10 +199,14 @@ def healing_copy_is_sent(scene: Scene) -> None:
     (segment_id, seen), (dead, spare) = _any_sealed(scene), scene.brokers("moved", 2)
     work = calling.begin_healing(segment_id, seen, dead, spare)
     heard = AnySubset(scene, "heard is", seen.replica_set)
-    answers = {
-        each: scene.copy(segment_id, each, f"copy at {broker_number(each)}", 3) for each in heard
+    answers: Any = {
+        it: scene.lazy_copy(segment_id, it, f"copy at {broker_number(it)}", 2) for it in heard
     }
-    if found := calling.copy_for_spare(scene.rules.whole_copies, scene.rules.cut, work, answers):
+
+    def cut(log: Log, edge: Offset) -> Log:
+        return scene.rules.cut(getattr(log, "chosen", log), edge)
+
+    if found := calling.copy_for_spare(scene.rules.whole_copies, cut, work, answers):
         whole, copy = found[0], scene.claim_well_formed(found[1])
         scene.require(whole == tuple(each for each in seen.replica_set if each in whole))
         scene.require(copy.is_fenced, equal(copy.latch, copy.end))

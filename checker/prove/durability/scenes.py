@@ -28,6 +28,7 @@ from malachi_model.checker.prove.durability.symbols import (
     NO_SEGMENT,
     AnyBroker,
     AnyMetadata,
+    LazyLog,
     RunList,
     broker_number,
     broker_numbers,
@@ -83,7 +84,7 @@ RANGE, OTHER = (
 """The range that a step is about, and a neighbour."""
 FLAGS = ("is_opened", "is_sealed", "is_covered", "is_expired", "is_listed")
 INTEGERS = ("start", "edge", "size", "sealed_at", "moves")
-COPY_KINDS = ("none", "open", "healed", "fenced")
+COPY_KINDS = ("open", "healed", "fenced")
 
 
 def lifetime_of(segment_id: SegmentId, replicas: int) -> Lifetime:
@@ -438,21 +439,29 @@ class Scene:
         """Whether a repair is on that copies records beyond the end at which a log was fenced."""
         return self.rules.confirmed_end is not None
 
-    def copy(self, segment_id: SegmentId, broker: Broker, name: str, kinds: int = 4) -> Log | None:
-        """Return a broker's arbitrary copy of a segment, or None, from `COPY_KINDS[:kinds]`.
+    def copy(self, segment_id: SegmentId, broker: Broker, name: str, kinds: int = 3) -> Log | None:
+        """Return None, or a broker's arbitrary copy of a segment from `COPY_KINDS[:kinds]`.
 
-        Three kinds are enough for a function that cannot tell a healed copy from a fenced one.
+        Two kinds are enough for a function that cannot tell a healed copy from a fenced one.
         """
-        number, kind = broker_number(broker), self.pick(name, *COPY_KINDS[:kinds])
-        held = self.assume_valid(segment_id, (broker,)).copy_at(number)
-        is_healed = kind == "healed" and self.rules.with_move is not None
-        self.assumed.append(is_healed or equal(held.move, 0))
-        if kind == "none":
-            self.assumed.append(negation(held.is_stored))
+        found = self.lazy_copy(segment_id, broker, name, kinds)
+        return found.chosen if found else None
+
+    def lazy_copy(self, segment_id: SegmentId, at: Broker, name: str, kinds: int) -> LazyLog | None:
+        """Return what `copy` does, but choose the kind of a stored copy only when it matters."""
+        held = self.assume_valid(segment_id, (at,)).copy_at(broker_number(at))
+        if not self.may(f"{name} is stored"):
+            self.assumed += [equal(held.move, 0), negation(held.is_stored)]
             return None
         log = self.open_log(name)
-        self.assumed += [held.is_stored, iff(held.is_fenced, kind != "open")]
-        self.assumed += [equal(held.start, log.start), equal(held.end, end_of(log))]
+        self.assumed += [held.is_stored, equal(held.start, log.start), equal(held.end, end_of(log))]
+        return LazyLog(log, lambda: self._with_any_latch(log, held, name, kinds))
+
+    def _with_any_latch(self, log: Log, held: BrokerCopy, name: str, kinds: int) -> Log:
+        """Return an open log as any of `COPY_KINDS[:kinds]`, and assume that `held` is the same."""
+        kind = self.pick(name, *COPY_KINDS[:kinds])
+        is_healed = kind == "healed" and self.rules.with_move is not None
+        self.assumed += [is_healed or equal(held.move, 0), iff(held.is_fenced, kind != "open")]
         if kind == "open":
             return log
         end: Any = any_integer(f"{name}.latch") if self.has_tails else end_of(log)

@@ -1,9 +1,10 @@
 """Symbolic brokers, segment ids and log records, on which the reference runs in the proof."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, cast
 
 from malachi_model.checker.prove.durability.formulas import integer_if
@@ -73,6 +74,30 @@ def entry_of(segment: Segment) -> ListEntry:
 def end_of(log: Log) -> int:
     """Return the offset after the last record of a log."""
     return log.start + symbolic_len(log.records)
+
+
+class LazyLog:
+    """A log whose latch and class are chosen only when more than its records or ends is read."""
+
+    def __init__(self, log: Log, finish: Callable[[], Log]) -> None:
+        self.start, self.records, self.end, self._finish = log.start, log.records, log.end, finish
+
+    @cached_property
+    def chosen(self) -> Log:
+        """The log with its latch, if it has one."""
+        log = self._finish()
+        assert log.end == self.end, "the end of a log does not depend on its latch"
+        return log
+
+    __class__ = property(lambda self: type(self.chosen))  # what isinstance answers by
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self.chosen, name)
+
+    def __eq__(self, other: object) -> bool:
+        return self.chosen == other
+
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 NO_SEGMENT = unknown("no segment.seq")
