@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any, cast
 
-from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability import invariant, lemma
 from malachi_model.checker.prove.durability.scenes import (
     RANGE,
     AnySubset,
@@ -30,7 +30,7 @@ from malachi_model.checker.support.formulas import (
 )
 from malachi_model.reference import calling, coordinating, repairs
 from malachi_model.reference.controlplane import Metadata
-from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import (
     SealSegment,
@@ -133,18 +133,15 @@ def failover_is_decided(scene: Scene) -> None:
     Any replicas of the head of `RANGE` answer twice, and so does one other broker. The head of the
     neighbouring range has the fewest answers that can be enough.
     """
+    if scene.pick("it checks", "the summary", "the plan") == "the summary":
+        lemma.claim_seal_summary(scene)
+        return
     (metadata, heads), answers = _any_heads(scene), {}
     for segment_id, head in heads:
         brokers = head.replica_set[len(head.replica_set) // 2 :]
         if segment_id.range_id is RANGE:
             brokers = (*AnySubset(scene, "heard is", head.replica_set), scene.spares("replica")[-1])
-        answers[segment_id] = found = [
-            FenceAnswer(
-                each,
-                *(any_integer(f"answer of {broker_number(each)}.{n}") for n in ("end", "bytes")),
-            )
-            for each in brokers
-        ] * 2
+        answers[segment_id] = found = [*map(lemma.any_answer, brokers)] * 2
         for each in found:
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
             scene.assume(part, segment_id, broker_number(each.broker), each.end_offset)

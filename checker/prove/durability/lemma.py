@@ -6,10 +6,12 @@ cached segments and pending rolls.
 Each call of such a helper would triple the execution paths of its caller. So one step runs the
 helpers on an arbitrary frontend, and proves the lemma. The other steps replace each helper by a
 stub that may do anything the lemma allows, which includes what the helper really does.
+
+`seal_at_highest` has a summary too, since it takes a path for each order of its answers.
 """
 
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import fields
 from functools import partial
@@ -17,13 +19,19 @@ from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
 from malachi_model.checker.model.calls.unread_fields import UNREAD
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.invariant import Claim
 from malachi_model.checker.prove.durability.scenes import RANGE, AnySubset, Scene, any_integer
+from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers
 from malachi_model.checker.prove.paths import Draw, ExcludedError, active_draw
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges
+from malachi_model.checker.support.formulas import any_of, ascending, equal
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import FenceAnswer, seal_at_highest
 from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Fencing, RangeId, SegmentId
+from malachi_model.spec.vocabulary import Broker, Fencing, Millis, RangeId, Segment, SegmentId
 
 _CACHE_IGNORES = ("sys",)  # the loaded modules
 
@@ -169,10 +177,11 @@ def helper_stubs() -> dict[str, object]:
     return {name: partial(_helper_stub, helper) for name, helper in HELPERS.items()}
 
 
-def candidate_stubs() -> dict[str, object]:
+def failover_stubs() -> dict[str, object]:
     """Return stubs for the failover functions, which may ask any replicas of any head.
 
-    The step `a failover begins` proves that this includes what the functions return.
+    The step `a failover begins` proves that this includes what the functions return, and
+    `claim_seal_summary` proves the same of the stub that seals.
     """
 
     def candidates(*given: object) -> Iterator[tuple[SegmentId, AnySubset]]:
@@ -183,7 +192,59 @@ def candidate_stubs() -> dict[str, object]:
                 yield segment_id, AnySubset(scene, "it asks", segment.replica_set)
 
     names = "coordinating.failover_candidates", "repairs.failover_without_a_majority"
-    return dict.fromkeys(names, lambda *given: tuple(candidates(*given)))
+    stubs = dict.fromkeys(names, lambda *given: tuple(candidates(*given)))
+    return {**stubs, "coordinating.seal_at_highest": _seal_stub}
+
+
+def _seal_summary(
+    head: Segment, heard: Collection[FenceAnswer], now: int, plan: tuple[Any, Any]
+) -> Iterator[Claim]:
+    """Yield the formulas that a plan seals at a highest answer, and only reorders the replicas."""
+    seal, move = plan
+    edge, part = head.start_offset + seal.length, invariant.a_seal_has_the_true_size_and_time
+    found = edge, seal.byte_size, seal.sealed_at
+    yield part, any_of(*(part(found, (it.end_offset, it.byte_size, now)) for it in heard))
+    for it in heard:
+        yield invariant.a_seal_covers_all_that_can_be_committed, ascending(it.end_offset, edge)
+    for old in broker_numbers(head.replica_set):
+        is_kept = any_of(*(equal(old, new) for new in broker_numbers(move.replica_set)))
+        yield invariant.a_move_lists_only_replicas_and_spares, is_kept
+
+
+def claim_seal_summary(scene: Scene) -> None:
+    """Claim the summary of `seal_at_highest` for any head, and answers in its replicas' order."""
+    segment_id, head = scene.segment_id("head"), scene.segment("head", RANGE, is_active=True)
+    heard = [*map(any_answer, AnySubset(scene, "heard is", head.replica_set))]
+    scene.has_effect, now = False, any_integer("now")
+    if heard:
+        plan: Any = seal_at_highest(segment_id, head, dict(enumerate(heard)).values(), now)
+        scene.require([*map(type, plan)] == [SealSegment, SetSegmentReplicas])
+        scene.require(*(each.segment_id == segment_id for each in plan))
+        scene.require(len(plan[1].replica_set) == scene.replicas)
+        scene.claims += _seal_summary(head, heard, now, plan)
+
+
+def any_answer(broker: Broker) -> FenceAnswer:
+    """Return a broker's answer to a fence, with any end and size."""
+    name = f"answer of {broker_number(broker)}"
+    return FenceAnswer(broker, any_integer(f"{name}.end"), any_integer(f"{name}.bytes"))
+
+
+def _seal_stub(
+    segment_id: SegmentId, head: Segment, heard: Collection[FenceAnswer], now: Millis
+) -> tuple[Command, Command]:
+    """Return any plan that the summary allows; run the function where that is not proved."""
+    made = active_draw().made
+    scene, brokers = cast("Scene", made["scene"]), [each.broker for each in heard]
+    is_in_order = brokers == [each for each in head.replica_set if each in brokers]
+    if not (brokers and is_in_order and head.length is None and scene.has_seen(segment_id, head)):
+        return seal_at_highest(segment_id, head, heard, now)
+    made["calls"] = call = cast("int", made.get("calls", 0)) + 1
+    numbers = (any_integer(f"plan {call}.{each}") for each in ("length", "bytes", "at"))
+    move = SetSegmentReplicas(segment_id, scene.brokers(f"plan {call}.replica"))
+    plan = SealSegment(segment_id, *numbers), move
+    scene.assumed += (formula for _, formula in _seal_summary(head, heard, now, plan))
+    return plan
 
 
 @contextmanager

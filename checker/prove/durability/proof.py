@@ -182,7 +182,7 @@ def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
 def _stubs_for(step: str) -> dict[str, object]:
     """Return the stubs that stand for functions of the reference in a step."""
     if step == coordinator_steps.DECIDED:
-        return lemma.candidate_stubs()
+        return lemma.failover_stubs()
     if step in reading_steps.STEPS:  # its message has the digits of the budget
         return {"reading._too_few": lambda _: InvalidArgument("max_records", "is too low")}
     return (

@@ -308,6 +308,10 @@ class Scene:
         self._seen.append((segment_id, segment))
         return segment_id, segment
 
+    def has_seen(self, segment_id: SegmentId, segment: Segment) -> bool:
+        """Return whether `assume_listed` was given these very objects."""
+        return any(segment_id is i and segment is s for i, s in self._seen)
+
     def view(self, name: str) -> View:
         """Return an arbitrary view that the invariant allows, however old."""
         view = view_with([self.assume_listed(*each) for each in self.entries(name)])
@@ -356,7 +360,7 @@ class Scene:
         listed = self.claim_view_shape(view)
         for segment_id, segment in listed:
             part = invariant.a_view_lists_what_the_log_has_listed
-            if any(segment_id is i and segment is s for i, s in self._seen):
+            if self.has_seen(segment_id, segment):
                 self.claims.append((part, True))
             else:
                 self.claim(part, segment_id, entry_of(segment))
