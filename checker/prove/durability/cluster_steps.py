@@ -69,8 +69,20 @@ def batch_arrives(scene: Scene) -> None:
         part = invariant.a_batch_is_acknowledged_where_it_was_written
         scene.conclude(part, written, sent.count, reply.last)
         scene.conclude(invariant.an_acknowledged_record_is_committed, new, end)
-    if changed:
-        scene.claim_change(it, new)
+    for each in broker_numbers(changed):  # `copies_grow` proves that this keeps the invariant
+        scene.conclude(invariant.a_batch_only_extends_open_copies, it, new, each)
+
+
+def copies_grow(scene: Scene) -> None:
+    """Prove that the invariant is kept if any replicas extend their copies as a batch may."""
+    sent = scene.dispatch(scene.batch())
+    it = scene.assume_valid(sent.segment_id, sent.replica_set)
+    changed = AnySubset(scene, "it grows at", sent.replica_set)
+    new = scene.with_copies(it, {b: scene.open_log(f"copy {n}") for n, b in enumerate(changed)})
+    for each in broker_numbers(changed):
+        scene.assumed.append(invariant.a_batch_only_extends_open_copies(it, new, each))
+    scene.has_effect = bool(changed)
+    scene.claim_change(it, new)
 
 
 def batch_reaches_follower(scene: Scene) -> None:
@@ -204,6 +216,7 @@ def replica_tells_its_end(scene: Scene) -> None:
 
 STEPS: Mapping[str, Step] = {
     "a batch arrives": batch_arrives,
+    "copies grow": copies_grow,
     "a batch reaches a follower": batch_reaches_follower,
     "a batch is acknowledged": batch_is_acknowledged,
     "a fence arrives": fence_arrives,

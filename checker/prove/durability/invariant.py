@@ -358,6 +358,18 @@ def a_batch_is_acknowledged_where_it_was_written(written: int, count: int, last:
     return equal(last, written + count - 1)
 
 
+def a_batch_only_extends_open_copies(old: Lifetime, new: Lifetime, broker: int) -> Formula:
+    """[ROL-31] A batch changes only a replica's open copy: it grows, at most to the primary's."""
+    copy = new.copy_at(broker)
+    return all_of(
+        _is_among(broker, old.first_replicas),
+        negation(any_of(old.copy_at(broker).is_fenced, copy.is_fenced)),
+        copy.is_stored,
+        all_equal((copy.start, copy.move), (old.start, old.copy_at(broker).move)),
+        ascending(old.start, old.taken_by(broker), copy.end, new.written),
+    )
+
+
 def retention_chooses_only_what_is_over_a_limit(is_old: Formula, is_too_much: Formula) -> Formula:
     """[HEA-19] Retention picks a segment only if too old, or too large with later sealed ones."""
     return any_of(is_old, is_too_much)
