@@ -54,8 +54,8 @@ def result_of(step):
     return prove_step(step, REPAIRED, 1)
 
 
-def refuted_in(step, rules=REPAIRED, segments=1):
-    laws = prove_step(step, rules, segments, stops_at_first=True)["laws"]
+def refuted_in(step, rules=REPAIRED, segments=1, replicas=3):
+    laws = prove_step(step, rules, segments, replicas=replicas, stops_at_first=True)["laws"]
     return {each["law"] for each in laws if each["verdict"] == "refuted"}
 
 
@@ -121,6 +121,20 @@ def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, st
     result = prove_step(step, REPAIRED, 1, replicas=replicas)
 
     assert {each["verdict"] for each in result["laws"]} == {"proved"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("step", "function", "old", "new"),
+    [
+        ("a batch is acknowledged", "store.is_quorum", "return ", "return holders >= 2 or "),
+        ("a recovery decides", "repairs.durable_end", "len(replicas) // 2", "1"),
+        ("a failover is decided", "coordinating.seal_at_highest", "in heard)", "in [*heard][:3])"),
+    ],
+)
+def test_a_defect_that_needs_more_than_three_replicas_is_refuted(step, function, old, new):
+    with seeded({"function": function, "old": old, "new": new}):
+        assert refuted_in(step, replicas=5)
 
 
 @pytest.mark.slow
@@ -202,13 +216,12 @@ def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
         ("iff", lambda *_: True, "two ranges merge", "an_active_range_descends"),
     ],
 )
-def test_the_upper_layer_is_not_proved_of_a_weaker_step(monkeypatch, name, change, step, broken):
+def test_the_upper_layer_is_refuted_with_a_weaker_step(monkeypatch, name, change, step, broken):
     monkeypatch.setattr(abstract_log, name, change)
 
-    laws = prove_step(f"{step} in the abstract log", REPAIRED, 1, timeout=10)["laws"]
+    laws = prove_step(f"{step} in the abstract log", REPAIRED, 1)["laws"]
 
-    # With quantifiers, Z3 may give up before it finds the counterexample.
-    assert next(each["verdict"] for each in laws if each["law"].startswith(broken)) != "proved"
+    assert next(each["verdict"] for each in laws if each["law"].startswith(broken)) == "refuted"
 
 
 def test_a_step_that_is_never_possible_is_not_proved(monkeypatch):
@@ -229,7 +242,9 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
 
 @pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize(
-    "defect", [*DEFECTS[:2], *DEFECTS[3:-3:3]], ids=lambda each: each["function"]
+    "defect",
+    [*DEFECTS[:2], *DEFECTS[3:-3:3], BY_FUNCTION["coordinating._too_much"]],
+    ids=lambda each: each["function"],
 )
 def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
     """A sample. `python -m bench.durability defects` seeds them all."""
