@@ -22,8 +22,8 @@ from malachi_model.checker.report.sequence_diagrams import legend_of, sequence_s
 
 ONE_NODE = "`f1` and `b1` are one node."
 MODEL_DIFFERS = (
-    "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams, and"
-    " read with `fetch_range` or a consume stream, not `read_consume`, which ignores the horizon."
+    "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams."
+    " `read_consume` here stands for `fetch_range` or a consume stream, which stop at the horizon."
 )
 RECOVERY_DIFFERS = (
     "In `BrokerServer` at {commit:.8}, a recovery probes a segment one tick after the refresh that"
@@ -127,7 +127,7 @@ def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Itera
 
 def _evidence_items(bug: Bug) -> Iterator[str]:
     """Yield a list of what was run, what was read, and what was not tried."""
-    model = "an executable model of the protocol, and " if bug.hole else "conformance tests on "
+    model = "conformance tests on " if bug.scenarios else "a model of the protocol, and "
     yield f"- Run: {model}{WHAT_RAN[bug.evidence]}."
     yield "- Read, by a language model: the functions above and their callers, at those commits."
     yield "- Not tried: a running cluster."
@@ -167,6 +167,11 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
 
 def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
     """Yield the text on how to verify a bug's fix: its scenarios or test, if any, and commands."""
+    if bug.scripts:
+        yield "These break a promise in the model, and print the steps that a test has to play:"
+        commands = [f"malachi-model check {each}:callers=today" for each in bug.scripts]
+        yield _code_block("\n".join(commands), "sh")
+        return
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"
         commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]

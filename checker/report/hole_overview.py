@@ -96,9 +96,10 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         **{f"Place {number}": text for number, text in enumerate(places, 1)},
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "Scenarios": ", ".join(bug.scenarios),
+        "In the model": ", ".join(f"check {each}:callers=today" for each in bug.scripts),
         "The repair": bug.fix or changes,
         "Order of work": ", then ".join(needed),
-        "A smaller fix": bug.instead,
+        "A smaller fix": bug.instead and f"{bug.instead} This was not searched on the model.",
     }
     return {heading: text for heading, text in facts.items() if text}
 
@@ -163,7 +164,7 @@ def plan_lines() -> Iterator[str]:
     for bug in (each for each in BUGS.values() if each.fix):
         places = ", ".join(map(place_in_words, bug.places))
         tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
-        facts = {"Where": places, "Change": bug.fix, "Turns green": tests}
+        facts = {"Where": places, "Change": bug.fix, "Turns green": tests or "no test"}
         yield from ("", bug.name, *fact_lines(facts))
     yield from ("", "Then the repairs of the protocol:")
     for step in PLAN.values():

@@ -265,18 +265,27 @@ def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
             raise CommandError(f"{path} exists and differs: remove it, or name another folder")
     for path, text in files.items():
         output.write_file(path, text)
+    list_exunit_tests(statuses, runs, folder)
+    return Exit.OK
+
+
+def list_exunit_tests(
+    statuses: Sequence[Status], runs: Mapping[str, HarmfulRun], folder: Path
+) -> None:
+    """Print which of the findings got a test, what has none, and how to run the tests."""
     holes = [each for each in HOLES if runs.keys() & each.variants]
     for hole in holes:
         say(f"{hole.name:<20}{', '.join(each for each in hole.variants if each in runs)}")
     for each in (each for each in statuses if not each.promise and len(statuses) < len(STATUSES)):
         say(f"{each.finding} has no test. It is {each.in_words}")
-    for hole in HOLES if len(statuses) == len(STATUSES) else ():
-        if status_of(hole).is_reachable and hole not in holes:
-            say(f"{hole.name:<20}no test: {status_of(hole).in_words}")
+    for bug in BUGS.values() if len(statuses) == len(STATUSES) else ():
+        if bug.hole not in holes:
+            say(f"{bug.name:<20}no test: see `findings {bug.name} --issue`")
+    if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
+        say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
     said = f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'hole')} to {folder}"
     say(f"{said}; each fails on Malachi as read, until its hole is closed")
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
-    return Exit.OK
 
 
 def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:

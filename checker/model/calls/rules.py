@@ -50,6 +50,7 @@ from malachi_model.spec.replies import (
     Refusal,
     Sealed,
 )
+from malachi_model.spec.truth import Listing
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,
@@ -357,6 +358,7 @@ class Rules(Calls):
     is_told_again: bool = False
     """Whether a refresh sends the commands that it replays to the control plane again."""
     is_recovering: Callable[[Frontend], bool] = calling.is_recovering
+    last_segments: Callable[[Metadata], Listing] = calling.last_segments
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
     )

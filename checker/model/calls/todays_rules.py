@@ -11,10 +11,12 @@ from typing import Any
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import Changes, Function, Rules, with_changes
 from malachi_model.reference import repairs
+from malachi_model.reference.controlplane import Metadata, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, CommitOffset, ReplaceSegmentReplicas
 from malachi_model.spec.replies import CommandReply, Refusal
+from malachi_model.spec.truth import Listing
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Offset, Segment
 
@@ -53,6 +55,19 @@ def majority_end(
     majority = len(segment.replica_set) // 2 + 1
     ends = sorted(answers.values(), reverse=True)
     return ends[majority - 1] if len(ends) >= majority else None
+
+
+def first_at_last_start(last_segments: Function, metadata: Metadata) -> Listing:
+    """Let a recovery of a range without a head read the first segment with the highest start.
+
+    That is the bug `empty-before-last`: an empty segment has the same start as the next one.
+    """
+    found = []
+    for last_id, last in last_segments(metadata):
+        listed = [each for _, each in segments_of(metadata, last_id.range_id)]
+        first = max(listed, key=lambda each: each.start_offset)
+        found.append((last_id, last if last.length is None else first))
+    return tuple(found)
 
 
 def update_heads_from_view(drop_stale: Function, front: Frontend) -> Frontend:
@@ -100,9 +115,10 @@ FIXES: Changes = {
 def with_todays_behaviour(rules: Rules, added: Collection[str] = ()) -> Rules:
     """Return `rules`, which must be in the mode `raft`, changed to behave like today's Malachi.
 
-    This applies Malachi's own fixes, and the further repairs named in `added`.
+    This applies Malachi's own fixes, and the further repairs named in `added`. The plan puts the
+    local fixes before all repairs, so any repair also ends `empty-before-last`.
     """
-    rules = with_changes(rules, FIXES)
+    rules = with_changes(rules, FIXES if added else {**FIXES, "last_segments": first_at_last_start})
     if {"read-horizon", "steady-horizon"}.isdisjoint(added):
         rules = with_fields(with_changes(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
     return add_repairs(rules, {*OF_TODAY, *added})

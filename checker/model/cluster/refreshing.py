@@ -291,7 +291,7 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
     end is None if the primary does not answer.
     """
     ends, mute, unconfirmed = [], set(), {}
-    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
+    for segment_id, segment in cluster.rules.last_segments(ranges.metadata(cluster.front)):
         end, replicas = edge_of(segment), segment.replica_set
         fault = f"the primary of r{segment_id.range_id.seq} is mute"
         is_asked = end is None and replicas and cluster.is_up(replicas[0])

@@ -31,6 +31,7 @@ class Bug:
     doubt: str = ""
     upstream: int | None = None
     scenarios: Sequence[str] = ()
+    scripts: Sequence[str] = ()
     deviations: Sequence[str] = ()
     fix: str = ""
 

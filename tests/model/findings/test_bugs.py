@@ -18,7 +18,7 @@ from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
 from malachi_model.checker.report import expectations
 from malachi_model.checker.report.expectations import RecordResults
-from malachi_model.checker.report.hole_overview import table_lines
+from malachi_model.checker.report.hole_overview import planned_repairs, table_lines
 from malachi_model.checker.tools.site.evidence import findings_page
 from tests.support.schemas import validator
 from tests.support.shared_searches import shortest_run
@@ -46,7 +46,7 @@ def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed(
     assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
-    assert all(each.hole or each.scenarios for each in BUGS.values())
+    assert all(each.hole or each.scenarios or each.scripts for each in BUGS.values())
     assert all(bool(each.repairs) != bool(each.fix) for each in BUGS.values())
 
 
@@ -106,11 +106,27 @@ def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
     assert "refuses reads" in PLAN["read-horizon"].cost
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("script", BUGS["empty-before-last"].scripts)
+def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(script):
+    assert shortest_run(f"{script}:callers=today")
+    assert not shortest_run(script)
+    assert not shortest_run(f"{script}:callers=today,repairs=orphan-sweep")  # only the fix
+
+
+@pytest.mark.slow
+def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
+    scope = "client-split-during-refresh:callers=today,repairs="
+
+    assert shortest_run(scope + "fetch-topic+known-ends")
+    assert not shortest_run(scope + "+".join(it.name for it in planned_repairs(BUGS["stale-end"])))
+
+
 def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
     assert run(["findings", "--plan"]) == 0
 
     steps = capsys.readouterr().out.split("\n\n")
-    golden("findings", next(each for each in steps if each.startswith("2. ")))
+    golden("findings", next(each for each in steps if ". keep-edge (" in each))
 
 
 def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
@@ -144,7 +160,8 @@ def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
 
     steps = re.findall(r"(?m)^\d+\. .*", capsys.readouterr().out)
     assert len(steps) == 7
-    assert re.findall(r">(\d+\. .*?)<", (tmp_path / "low-horizon.svg").read_text()) == steps
+    picture = (tmp_path / "low-horizon.svg").read_text("utf-8")
+    assert re.findall(r">(\d+\. [^<]*)</text>", picture) == steps
     assert run(["run", str(tmp_path)]) == 0
 
 
@@ -169,7 +186,8 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert ("machine version" in report) >= ("`fetch-topic`, in" in report)
     assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
-    assert [run(shlex.split(each)) for each in commands] == ([0, 0] if bug.hole else [])
+    codes = [0, 0] if bug.hole else [1] * len(bug.scripts)
+    assert [run(shlex.split(each)) for each in commands] == codes
     shown = capsys.readouterr().out
     assert all(each in shown for each in re.findall(r"(?m)^\d+\. .*", steps))
     assert "holds but for" not in shown

@@ -253,3 +253,12 @@ def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monk
     _, broken = first_violation(script, Protocol(ALL).rules)
 
     assert "a_range_that_was_listed_keeps_its_block" in broken
+
+
+def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
+    steps = ("1: f2 refreshes", "2: f1 produces a0 at once", "3: f1 rolls at once")
+    steps += ("4: f2 splits r0 at once", "1: goes on", "5: the consumer reads through f2 at once")
+
+    report = searched(steps, frozenset({"fetch-topic", "known-ends"}))
+
+    assert (report.verdict, report.but_for) == ("holds", ("stale-replay",))
