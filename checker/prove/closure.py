@@ -1,8 +1,8 @@
 """Checks that the state after a proof step has the form that the proof assumes before a step.
 
-The symbolic start states (see `states`) assume more than the invariants say: they fix the brokers,
-the primary, the range and some lower bounds. The induction is valid only if each step preserves
-these assumptions too.
+The symbolic start states (see `start_states`) assume more than the invariants say: they fix the
+brokers, the primary, the range and some lower bounds. The induction is valid only if each step
+preserves these assumptions too.
 """
 
 from collections.abc import Iterable
@@ -46,10 +46,7 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
 
 
 def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
-    """Return the values of a map, or none if it is a `LazyMap`.
-
-    A `LazyMap` gives none: it comes from the start state, so the step has not changed it.
-    """
+    """Return the values of a map, but none of a `LazyMap`, which the step has not changed."""
     return () if isinstance(part, LazyMap) else part.values()
 
 
@@ -81,6 +78,7 @@ def _frontend_has_assumed_form(old: Frontend, new: Frontend) -> bool:
 
 
 def _view_has_assumed_form(view: View) -> bool:
+    """Return whether a view has the ring, range and form of segments that the proof assumes."""
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring

@@ -96,7 +96,7 @@ MOST_OF_A_PAGE = 2
 
 
 def reading_obligations(rules: Rules, segments: int) -> Mapping[str, Obligation]:
-    """Return the proof obligations for reading by name; `MOST_OF_A_PAGE` caps `segments`."""
+    """Return the proof obligations for whole calls of the reading functions, by name."""
     most, is_child = min(segments, MOST_OF_A_PAGE), segments > 1
     return {
         "read": read_obligation(rules, most),
@@ -149,9 +149,9 @@ def _no_record_skipped_claim(
 def consume_obligation(
     rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
 ) -> Obligation:
-    """Return the obligation for `read_consume` with any cursor, limit and one of `troubles`.
+    """Return the proof obligation for one call of `read_consume`, with any cursor and limit.
 
-    With `is_child`, the range has an ancestor whose first segment has expired.
+    `troubles` are the store faults to try. `is_child` adds an ancestor with an expired segment.
     """
 
     def consume_any_page(draw: Draw) -> Iterable[ProofStep]:
@@ -281,7 +281,7 @@ def history_obligation(*, is_child: bool) -> Obligation:
 def _history_claim(
     draw: Draw, reader: AnyReader, cursor: HistoryCursor, page: HistoryPage
 ) -> Claim:
-    """Return the claim that, at an arbitrary position, a history page holds what is listed."""
+    """Return the claim that a history page matches the listed records at an arbitrary position."""
     place = any_position(draw, reader.sources)
     came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
     begun, ended = cursor_pair(cursor, reader.sources), cursor_pair(page.cursor, reader.sources)
@@ -394,10 +394,7 @@ def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
 
 
 def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, bool]:
-    """Run one iteration of `read_consume`'s loop.
-
-    Return the page or the error, and whether that is the call's final result.
-    """
+    """Run one iteration of `read_consume`'s loop; return its result and whether the call ended."""
     try:
         with patched_for_one_iteration(sofar.page if sofar.has_begun else None):
             answer = machine.read_consume(
@@ -459,7 +456,10 @@ def _iteration_claims(
     *,
     is_over: bool,
 ) -> Iterator[Claim]:
-    """Yield the claims about a read loop's iteration, at `place` or, if None, on the whole page."""
+    """Yield the claims to prove about a page after one iteration of `read_consume`'s loop.
+
+    They concern the single position `place`, or the page as a whole if `place` is None.
+    """
     if place is None:
         yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
         yield claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
@@ -486,11 +486,7 @@ def _iteration_claims(
 def _any_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[AnyRange, ...]:
-    """Return the symbolic ranges that a page reads; the cursor is in the one at `stands_in`.
-
-    The range that the page's cursor is in has segments. With `is_child` there is a second range,
-    its ancestor or its child, which has none.
-    """
+    """Return the symbolic ranges that a page reads. Only that at index `stands_in` has segments."""
     if not is_child:
         return (any_range(draw, RANGE, segments, is_ancestor=False),)
     if stands_in:
@@ -519,16 +515,13 @@ def _any_partial_page(
         skips = (_any_skip(draw, reader, stands),)
     elif place is not None:
         passed = reader.page_read(cursor, Count(0), Page((), stands))
-        records, skips = _content_at(draw, passed, place, stands)
+        records, skips = _any_content_at(draw, passed, place, stands)
     budget = Count(others.count + len(records) + draw.integer("room", 0))
     return Partial(cursor, budget, Page((others, *records), stands, skips), has_begun=True)
 
 
 def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
-    """Return an arbitrary last skip (a reported gap) of a partial page at the cursor `stands`.
-
-    The next skip must come after it.
-    """
+    """Return an arbitrary skip (a reported gap) that lies before the cursor `stands`."""
     kinds = ("here", "before", "endless") if stands.source else ("here",)
     kind = draw.pick("its last skip is", kinds)
     if kind == "endless":
@@ -540,14 +533,10 @@ def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
     return _make_skip(reader.sources, stands.source, begins, count)
 
 
-def _content_at(
+def _any_content_at(
     draw: Draw, passed: PageRead, place: StreamPosition, stands: Cursor
 ) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
-    """Return what a partly filled page holds for one offset, as records and skips.
-
-    That is the record stored there, or a skip (a reported gap) that covers the offset. It is
-    nothing if the page has not passed the offset.
-    """
+    """Choose the records and skips that a correct, partly filled page may hold for one position."""
     if not passed.covers(place):
         return (), ()
     held = place.held

@@ -126,13 +126,16 @@ class Number:
         return self._as_text(spec)
 
     def _as_text(self, spec: str) -> str:
-        """Return the sum as text; the reference gets a sampled value's digits if samples exist."""
+        """Format the sum, such as `n + 1`.
+
+        If the reference asks while sample values are being tried, it gets a sample's digits.
+        """
         if _samples() and _is_asked_by_the_reference():
             return format(self._sampled_value("its digits"), spec)
         return _format_sum(self.parts, self.rest)
 
     def _sampled_value(self, what: str) -> int:
-        """Return the sample that the number equals on this path; raise NotSymbolicError if none."""
+        """Return the concrete value tried for this number on this path; raise if there is none."""
         found = next((each for each in _samples() if self == each), None)
         return self._raise_not_symbolic(what) if found is None else found
 
@@ -313,7 +316,7 @@ def _is_asked_by_the_reference() -> bool:
 
 
 def _samples() -> tuple[int, ...]:
-    """Return the values to try when code needs a concrete number; they can refute, not prove."""
+    """Return the concrete values to try where code cannot work with a symbolic number."""
     return getattr(DECIDERS[-1], "samples", ()) if DECIDERS else ()
 
 

@@ -156,7 +156,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
             law = supporting.a_message_names_its_segment_where_it_begins
             claims = [claim(law, segment_of(seq), start, after)]
         elif what == "read":
-            read = drawer.earlier_view("f2.read", entries)
+            read = drawer.any_earlier_view("f2.read", entries)
             claims = [view_subset_claim(read, after)]
         else:
             name, copies, claims = _copies_claims(draw, drawer, entries, after)
@@ -169,7 +169,10 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 def _copies_claims(
     draw: Draw, drawer: start_states.StateDrawer, entries: start_states.Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
-    """Choose any segment; return its name, its symbolic copies, and a claim on their start."""
+    """Claim that the copies of an arbitrary segment begin at the offset that `after` lists.
+
+    Returns the segment's name, its new symbolic copies, and the claims.
+    """
     seq = draw.pick("the copies are of", range(len(entries)))
     copies = drawer.any_copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
     stored = None if copies is None else stored_in(copies)
@@ -217,7 +220,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         entries = start_states.listed_segments(view)
         count = draw.pick("the journal holds", (1, 2))
         commands = tuple(_any_command(draw, f"command {n}", entries) for n in range(count))
-        read = drawer.earlier_view("f1.read", entries)
+        read = drawer.any_earlier_view("f1.read", entries)
         front = replace(drawer.any_frontend("f1", entries, floors=False), journal=commands)
         before: dict[str, Hashable] = {"control": view, "f1": front, "f1.read": Reading(0, read)}
         calls = Recorder(rules)
@@ -230,10 +233,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
 
 
 def _any_command(draw: Draw, name: str, entries: start_states.Entries) -> Command:
-    """Return a symbolic command that the frontend may have sent.
-
-    The command seals a listed segment, or registers the first segment.
-    """
+    """Return an arbitrary command that seals a listed segment or registers the first one."""
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
         return RegisterSegment(RANGE, segment_of(0), start_states.first_replicas(0), Offset(0))
@@ -274,7 +274,7 @@ def _add_acknowledged_batch(
     place: int,
     parts: dict[str, Hashable],
 ) -> Acknowledged:
-    """Draw an acknowledged batch and its segment's copies into `parts`; return the batch."""
+    """Add an arbitrary acknowledged batch and its segment's copies to `parts`; return the batch."""
     draw, start = drawer.draw, entries[place].start_offset
     listed = topic_listing(start_states.view_with_segments(entries))
     copies = drawer.any_copies(f"{name} in s{place}", start, start_states.FORMS)

@@ -84,7 +84,7 @@ class ReplayedDraw(Draw):
         self.picks = dict(picks)
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Return the given integer with this name, or 0. Raises ExcludedError if too small."""
+        """Return the replayed value of `name` (default 0); exclude the run if below `at_least`."""
         value = self.values.get(name, 0)
         if at_least is not None and value < at_least:
             raise ExcludedError(f"{name} is {value}, but must be at least {at_least}")
@@ -291,10 +291,9 @@ class Explorer(Draw):
         return _Decision(atom, 0, 2, frames=1, other=second)
 
     def _values_flipping(self, atom: Atom, *, is_met: bool) -> Values | None:
-        """Try to flip a comparison, without the solver, by an unknown with factor 1 or -1.
+        """Try, without the solver, to find values on this path that reverse the truth of `atom`.
 
-        This works if the constraint has an unknown that nothing else constrains. Otherwise it
-        returns None.
+        None means only that this shortcut does not apply: such values may still exist.
         """
         free = [(name, times) for name, times in atom.parts if self.solver.is_free(name)]
         if not free or abs(free[0][1]) != 1:

@@ -74,7 +74,7 @@ class ProofSetup:
     """For the durability proof, how many replicas each segment has."""
 
     def rules(self, defect: str | None) -> Rules:
-        """Return the rules to prove, with a seeded defect or none."""
+        """Return the reference's rules, with this setup's repairs and with `defect`, if any."""
         if self.repairs is None:
             return rules_of(defect)
         return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
@@ -107,7 +107,7 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Pl
 
 
 def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
-    """Convert a result to a dict for JSON; replay its counterexamples on the obligation `stage`."""
+    """Return an obligation's result as JSON, replaying each counterexample to describe it."""
     return {
         "step": worked.name,
         "shapes": worked.shapes,
@@ -120,7 +120,7 @@ def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
 
 
 def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt) -> Plain:
-    """Return an invariant's result as JSON; "proved" becomes "unknown" if a check was undecided."""
+    """Return one invariant's result as JSON. It is never "proved" in an undecided obligation."""
     unknown = judged.unknown or worked.unknown
     verdict = judged.verdict
     if verdict == "proved" and unknown is not None:
@@ -139,7 +139,7 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
 
 
 def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
-    """Replay a counterexample; return its label, states, changes, inputs and `excluded_by`."""
+    """Replay the step that refutes the invariant `law`, and describe it and its states as JSON."""
     taken = replay_refuted(stage, refuted, law)
     with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
         before, after = brief_state(taken.before), brief_state(taken.after)
@@ -160,7 +160,7 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str
 
 
 def brief_state(parts: Parts) -> dict[str, object]:
-    """Return, for display, a state's `LazyText` values, or else all variables but `faults`."""
+    """Return a short form of a proof state for display, by variable name."""
     told: dict[str, object] = {
         name: value.words() for name, value in parts.items() if isinstance(value, LazyText)
     }
@@ -182,7 +182,7 @@ def _brief_copies(value: Hashable) -> Hashable:
 
 
 def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
-    """Return one record whose text counts the records in the `AnyRun`s; () if the count is 0."""
+    """Replace symbolic records, for display, by at most one that says how many there are."""
     count = sum(each.count for each in records if isinstance(each, AnyRun))
     said = f"{count} record{'' if count == 1 else 's'}".encode()
     return (Record(key=None, value=said),) if count else ()

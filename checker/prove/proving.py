@@ -9,18 +9,18 @@ invariant whose parts are all unchanged still holds. So it is enough to look at 
 step reads and writes, at the list of segments, and at any one untouched part that an invariant
 relates to a written one.
 
-If copies change, that untouched part is another batch or fence (see `beside`). If the list of
-segments changes, it is any frontend, message, read or view. One invariant says that each step only
-lets the list grow, and the obligation `growth` (see `obligations`) shows that growth keeps those
-parts consistent with it.
+If copies change, that untouched part is another batch or fence (see `add_other_message`). If the
+list of segments changes, it is any frontend, message, read or view. One invariant says that each
+step only lets the list grow, and the obligation `growth` (see `obligations`) shows that growth
+keeps those parts consistent with it.
 
 The numbers of frontends, batches and messages are unbounded, and all integers are unknowns. Only
 the number of segments of the range is bounded. A step that would exceed this bound is not covered,
 and neither are steps that the model does not have.
 
-A start state has a concrete structure with unknown integers (see `states`), and each step must end
-in such a structure (see `closure`). The step is the model's own and runs the reference; each
-comparison forks the execution path. At the end of each path, each invariant runs on the same
+A start state has a concrete structure with unknown integers (see `start_states`), and each step
+must end in such a structure (see `closure`). The step is the model's own and runs the reference;
+each comparison forks the execution path. At the end of each path, each invariant runs on the same
 unknowns. If it can be false, the solver supplies integers for which it is.
 """
 
@@ -142,7 +142,9 @@ def step_claims(
             yield Claim(law.name, law.clause, _deferred_step_check(law, step, before, after))
 
 
-def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
+def offset_and_size_claims(
+    step: Step, before: Parts, after: Parts, size: ByteSize
+) -> Iterator[Claim]:
     """Yield the claims about offsets and byte counts for a step that sends a batch or a seal."""
     match step.rule_name:
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
@@ -164,7 +166,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
 
 
 def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
-    """Yield the claims about what a step wrote, and about the copies and messages after it."""
+    """Yield the claims that the state invariants which a step can affect still hold after it."""
     listed = topic_listing(cast("View", after["control"]))
     if "control" in step.writes:
         known = topic_listing(cast("View", before["control"]))
@@ -199,7 +201,7 @@ def holds_in_state(law: str, parts: Parts) -> bool:
 
 
 def violated_invariants(parts: Parts) -> tuple[str, ...]:
-    """Name the invariants that a whole or partial state violates; none if it lacks `control`."""
+    """Name the invariants that a state breaks. A state without a control plane is not checked."""
     if "control" not in parts:
         return ()
     return tuple(sorted({each.law for each in all_state_claims(parts) if not each.holds()}))
@@ -266,10 +268,7 @@ def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Clai
 
 
 def _message_claims(after: Parts) -> Iterator[Claim]:
-    """Yield the invariants to prove about the messages in a state.
-
-    They relate each message to the copies of its segment, and to other batches.
-    """
+    """Yield the claims that the stores' answers agree with their copies and with each other."""
     placed = {name: batch for name, value in after.items() if (batch := appended_offsets(value))}
     for name, value in after.items():
         if isinstance(value, Fence) and value.closed is not None:
@@ -417,7 +416,7 @@ def steps_to_prove(model: Model) -> tuple[Step, ...]:
 
 
 def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
-    """Return the obligation that a step keeps the invariants; `cast` makes the `StateDrawer`."""
+    """Return the obligation that a step preserves the invariants, from any valid state."""
 
     def step_from_any_state(draw: Draw) -> Iterable[ProofStep]:
         state = start_states.StepState(cast(draw), step)
@@ -434,7 +433,7 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
             after = _state_after(before, step, outcome)
             claims = (
                 *step_claims(step, model.step_laws, before, after),
-                *number_claims(step, before, after, size),
+                *offset_and_size_claims(step, before, after, size),
                 *state_claims(step, before, after),
                 shape_claim(*((before.get(name), after[name]) for name in step.writes)),
             )
@@ -457,7 +456,10 @@ def prove_obligation(
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> ObligationResult:
-    """Check the invariants that `is_wanted` selects by name on all paths of obligation `stage`."""
+    """Try to prove the obligation `stage` by checking its claims on every execution path.
+
+    `is_wanted` selects invariants by name. `hear` gets each solver query with its answer.
+    """
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
@@ -488,7 +490,7 @@ def prove_obligation(
 def _attempt_claim(
     explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str, int]
 ) -> None:
-    """Check a claim on this path unless it is already refuted; record the result in `judged`."""
+    """Search the current path for values that refute a claim, and record the result in `judged`."""
     if judged.refuted is not None:
         return
     judged.paths += 1

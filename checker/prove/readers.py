@@ -140,7 +140,7 @@ class SymbolicStore:
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, at_most: Count
     ) -> ReadReply:
-        """Record a read, and return up to `at_most` records from `offset`, or inject the fault."""
+        """Answer a read as a store would, or with the chosen fault, and record who was asked."""
         self.asked.append((broker, segment_id))
         kind = self.trouble[0] if self.trouble and self.trouble[1] == len(self.asked) else "whole"
         if kind == "fails":
@@ -213,7 +213,7 @@ def any_open_range(draw: Draw, range_id: RangeId) -> AnyRange:
 def _any_segment(
     draw: Draw, range_id: RangeId, seq: int, start: int, form: str | None, *, is_ancestor: bool
 ) -> StoredSegment:
-    """Return a symbolic segment in `form` (open, sealed, expired); None picks sealed or expired."""
+    """Return a symbolic open, sealed or expired segment. Without a `form`, it is never open."""
     name = f"r{range_id.seq}.s{seq}"
     form = form or draw.pick(f"{name} is", ("sealed", "expired"))
     stretches: tuple[RecordGroup, ...] = (
@@ -234,10 +234,7 @@ def _any_segment(
 
 
 def _any_key_groups(draw: Draw, name: str, inside: RecordGroup) -> tuple[RecordGroup, ...]:
-    """Split a segment's records by whether their keys belong to the range being read.
-
-    The proof explores three cases: all of them do, none does, or only the last ones do.
-    """
+    """Choose whether all, none or only the last of a segment's records have the reader's keys."""
     kind = draw.pick(f"{name} lies in the slice", ("whole", "not", "behind others"))
     if kind == "whole":
         return (inside,)
@@ -414,7 +411,7 @@ class AnyReader:
         return PageRead(self.front, self.sources, cursor, budget, page)
 
     def lazy_texts(self, **others: Callable[[], str]) -> dict[str, LazyText]:
-        """Return lazy descriptions of the ranges, counters, store fault and `others`, by name."""
+        """Return the texts that show this reader in a counterexample, together with `others`."""
         told = {f"r{each.range_id.seq}": _lazy_range_text(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())

@@ -131,7 +131,7 @@ class _ViolationSearch:
         self.worlds: list[tuple[str, int]] = []
 
     def search_concrete(self, name: str, bounds: World, most: int) -> None:
-        """Search scope `name`, up to `most` states, to break each invariant not yet broken."""
+        """Search a scope for runs that break the invariants which have no counterexample yet."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
@@ -145,7 +145,7 @@ class _ViolationSearch:
             self.worlds.append((name, states))
 
     def search_symbolic(self, name: str, bounds: World, most: int) -> None:
-        """Search a model with batches of any size, if its rules work on symbolic integers."""
+        """Search like `search_concrete` with batches of any size, if the rules allow that."""
         states = 0
         with suppress(NotSymbolicError):
             while self.left - OF_JOURNALS:
@@ -168,7 +168,7 @@ class _ViolationSearch:
 def search_violating_runs(
     rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES
 ) -> Reach:
-    """Search several scopes for a run that breaks each of `laws`; `most` states per search."""
+    """Search several scopes for runs that break `laws`, with a limit of `most` states a search."""
     reaching = _ViolationSearch(rules, laws)
     worlds = tuple(scopes_to_search(segments))
     for name, bounds in worlds:
@@ -179,10 +179,7 @@ def search_violating_runs(
 
 
 def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
-    """Yield the name and settings of each scope in which to search for a counterexample.
-
-    Some small scopes come first, and then the scope whose steps are proved.
-    """
+    """Yield the name and settings of each scope to search for a counterexample."""
     names = ("faults", "roll", "race", "age")
     yield from ((name, settings_by_name()[name]) for name in names)
     yield "prove", proving.proof_settings(segments)
@@ -238,7 +235,7 @@ def _step_invariant(name: str) -> StepLaw:
 
 def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
     """Return whether all claims of the invariant `law` hold for one step that was taken."""
-    claims = [*proving.number_claims(step, before, after, _sent_batch_bytes(step, after))]
+    claims = [*proving.offset_and_size_claims(step, before, after, _sent_batch_bytes(step, after))]
     if "control" in step.writes:
         claims += proving.state_claims(step, before, after)
     return all(each.holds() for each in claims if each.law == law)

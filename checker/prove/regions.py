@@ -42,10 +42,7 @@ class Regions:
         return self._solver.calls
 
     def narrow(self, region: int, atom: Atom) -> int:
-        """Return the subset of a region (values of the unknowns) that satisfies a constraint.
-
-        That may be the whole region, or `NOWHERE` if it is empty.
-        """
+        """Return the part of a region that satisfies a constraint, or `NOWHERE` if none does."""
         found = self._narrowed.get((region, atom))
         if found is None:
             found = self._narrowed[region, atom] = self._narrow_uncached(region, atom)
@@ -70,7 +67,7 @@ class Regions:
         """Return whether a region (a set of values) lies within the union of the others."""
         found = self._covered.get((region, others))
         if found is None:
-            found = self._covered[region, others] = self._is_covered(region, others)
+            found = self._covered[region, others] = self._is_covered_uncached(region, others)
         return found
 
     def smallest_values(self, region: int) -> Values:
@@ -92,7 +89,7 @@ class Regions:
                 best, high = found, sum(found.get(name, 0) for name in names)
         return best
 
-    def _is_covered(self, region: int, others: tuple[int, ...]) -> bool:
+    def _is_covered_uncached(self, region: int, others: tuple[int, ...]) -> bool:
         if any(self.intersect(region, other) == region for other in others):
             return True
         if len(others) == 1:
@@ -193,7 +190,7 @@ class PathFinder:
                 self._turns[-1] = False
 
     def _run_catching(self, run: Callable[[], Result]) -> Result | Raised:
-        """Return the result of `run`, or its exception as `Raised`; NotSymbolicError escapes."""
+        """Return what `run` returns or raises. Only NotSymbolicError is raised to the caller."""
         try:
             return run()
         except NotSymbolicError:

@@ -162,7 +162,10 @@ class Solver:
             raise UndecidedError("the time is used up")
 
     def _solve(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
-        """Return values that satisfy `frames` and `further`, or None. Raises UndecidedError."""
+        """Ask Z3 for values that satisfy `frames` and `further`; return None if there are none.
+
+        Raises UndecidedError if the time is used up or Z3 gives up.
+        """
         self.check_time()
         self._solver.push()
         try:

@@ -150,6 +150,7 @@ class StateDrawer:
         return view_with_segments(entries)
 
     def _any_segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
+        """Return an open segment, or a sealed one of any size that may have failed over."""
         name, opened = f"s{seq}", Segment(RANGE, first_replicas(seq), start, opened_at=Millis(0))
         if is_open:
             return opened
@@ -163,11 +164,8 @@ class StateDrawer:
             sealed_at=Millis(0),
         )
 
-    def earlier_view(self, name: str, entries: Entries) -> View:
-        """Return an arbitrary earlier view of the control plane: a prefix of its segments.
-
-        The last of these may still be open.
-        """
+    def any_earlier_view(self, name: str, entries: Entries) -> View:
+        """Return any view that the control plane may have had up to the time it lists `entries`."""
         view = FIRST_VIEW
 
         def draw_earlier_metadata(draw: Draw) -> Metadata:
@@ -202,7 +200,7 @@ class StateDrawer:
 
         It knows only the segments in `entries`, with their true starts if the proof assumes so.
         """
-        view = self.earlier_view(name, entries)
+        view = self.any_earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
         waits, guesses = LazyRanges(), LazyRanges()
@@ -214,8 +212,8 @@ class StateDrawer:
             offsets=lazy_map(f"{name}.offsets", RANGE, memory.any_counter),
             sequences=lazy_map(f"{name}.sequences", RANGE, memory.any_sequence),
             heads=lazy_map(f"{name}.heads", RANGE, memory.any_head),
-            rolling=lazy_map(f"{name}.rolling", RANGE, memory.pending_roll),
-            fencing=lazy_map(f"{name}.fencing", RANGE, memory.awaited_fence),
+            rolling=lazy_map(f"{name}.rolling", RANGE, memory.any_pending_roll),
+            fencing=lazy_map(f"{name}.fencing", RANGE, memory.any_awaited_fence),
             unrecovered=waits,
             guessed=guesses,
         )
@@ -328,7 +326,7 @@ class _FrontendFields:
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
     def any_sequence(self, draw: Draw) -> Sequence | None:
-        """Draw a next segment number or None; no number is skipped if the proof assumes that."""
+        """Return an arbitrary number for the frontend's next segment, or None if it has none."""
         is_kept = self.cast.assumes(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
@@ -339,8 +337,8 @@ class _FrontendFields:
             draw.assume(lambda: floor <= len(self.entries))
         return Sequence(floor)
 
-    def _start_offset(self, what: str, seq: int) -> Offset:
-        """Return the start offset that the frontend holds for a segment."""
+    def _listed_or_any_start(self, what: str, seq: int) -> Offset:
+        """Return a segment's listed start, or a new unknown if the frontend may have it wrong."""
         known = self.entries[seq].start_offset
         law = supporting.a_frontend_names_segments_where_they_begin
         return self.cast.known_or_any_offset(f"{self.name}.{what}.start", known, law)
@@ -356,15 +354,17 @@ class _FrontendFields:
         if found is None:
             return None
         tally = ByteSize(draw.integer(f"{self.name}.head.bytes", 0))
-        return Head(found, self._start_offset("head", found.seq), tally, first_replicas(found.seq))
+        return Head(
+            found, self._listed_or_any_start("head", found.seq), tally, first_replicas(found.seq)
+        )
 
-    def pending_roll(self, draw: Draw) -> Roll | None:
+    def any_pending_roll(self, draw: Draw) -> Roll | None:
         """Pick an arbitrary pending roll of the frontend, for any listed segment, or None."""
         found = self._pick_segment(draw, "owes")
         if found is None:
             return None
         roll = Roll(
-            RANGE, found, first_replicas(found.seq)[0], self._start_offset("owed", found.seq)
+            RANGE, found, first_replicas(found.seq)[0], self._listed_or_any_start("owed", found.seq)
         )
         return lazy_roll(roll, f"{self.name}.owed.sent_at", self.any_sent_at)
 
@@ -374,11 +374,8 @@ class _FrontendFields:
             return None
         return Millis(draw.integer(f"{self.name}.owed.sent_at"))
 
-    def awaited_fence(self, draw: Draw) -> Fencing | None:
-        """Return the fence whose answer the frontend waits for, or None.
-
-        It may be for any listed segment, and sent at any time.
-        """
+    def any_awaited_fence(self, draw: Draw) -> Fencing | None:
+        """Return an arbitrary fence whose answer the frontend waits for, or None."""
         found = self._pick_segment(draw, "awaits")
         if found is None:
             return None
@@ -470,7 +467,7 @@ class StepState:
         self.parts[f"f1/s{place}"] = fence
 
     def add_copies(self, place: int, forms: object = FORMS) -> Copies | None:
-        """Add symbolic copies of segment `place`, in one of `forms`, and return them or None."""
+        """Add arbitrary copies of segment `place` to the state. Return them, or None if absent."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
         law = rolling.a_sealed_length_is_what_closing_answered
@@ -589,11 +586,14 @@ def _draw_before_view_read(state: StepState) -> None:
 def _draw_before_view_install(state: StepState) -> None:
     """Draw the state before a refresh ends: a frontend, and its read of an earlier view."""
     state.add_frontend()
-    state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
+    state.parts["f1.read"] = Reading(0, state.cast.any_earlier_view("f1.read", state.entries))
 
 
 def _draw_before_recovery(state: StepState) -> None:
-    """Draw a recovering frontend and its last segment's copies; if no segment, disable the step."""
+    """Draw the state before a recovery: a frontend, and the copies of the last segment it knows.
+
+    Raises StepDisabledError if the frontend knows no segment.
+    """
     state.add_frontend()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])

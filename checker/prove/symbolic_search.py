@@ -75,7 +75,7 @@ class RegionTables(tables.Tables):
         return tables.Successors(self.step_reads, self.step_writes, self.explore_step)
 
     def explore_step(self, index: int, ids: tables.Row) -> StepResults | None:
-        """Run a step on the values `ids` along every path; return the results, or None if none."""
+        """Run a step on the values `ids` along every path. Return None if it is never enabled."""
         step = self.model.steps[index]
         arguments = self.values_of(self.step_reads[index], ids)
         given = dict(zip(step.reads, arguments, strict=True))
@@ -156,11 +156,7 @@ class Predicate:
     def first_match(
         self, rows: Sequence[tables.Row], regions: Sequence[int]
     ) -> tuple[int, int] | None:
-        """Find the first of these states in which the predicate gives the result searched for.
-
-        Return its index and the region (values of the unknowns) in which it does; None if there is
-        no such state.
-        """
+        """Return the index and region of the first state that gives the wanted answer, or None."""
         said, getter = self._said, self.getter
         for place, row in enumerate(rows):
             key = getter(row)
@@ -233,7 +229,7 @@ class RegionSearch(breadth_first.Search):
         self.known.clear()
 
     def check_last_layer(self) -> bool:
-        """Record violations and goals in the deepest states; return whether an invariant broke."""
+        """Check the newest states for violations and goals; return whether a violation is known."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -258,7 +254,7 @@ class RegionSearch(breadth_first.Search):
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
         for step, changes, breaches, raised in filter(None, entries):
             if breaches or raised:
-                self._check_violations(ordinal, inside, breaches, raised)
+                self._record_first_violation(ordinal, inside, breaches, raised)
             for region, ids in changes:
                 behind = met(inside, region) if region else inside
                 if behind == NOWHERE:
@@ -291,14 +287,17 @@ class RegionSearch(breadth_first.Search):
         self.known[shape] = ALL if region == EVERYWHERE else (*held, region)
         return True
 
-    def _check_violations(
+    def _record_first_violation(
         self,
         ordinal: int,
         inside: int,
         breaches: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
-        """Raise any error that the region `inside` can cause; else keep the first violation."""
+        """Record a step's violation that is possible in region `inside`, unless one is known.
+
+        If the step can raise an error in that region, that error is raised instead.
+        """
         for region, error in raised:
             if self.regions.intersect(inside, region) != NOWHERE:
                 raise error

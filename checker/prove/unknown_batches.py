@@ -135,7 +135,7 @@ def counted_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
 
 
 def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
-    """Return `count` real records of `size` bytes in total; the first is padded to fit."""
+    """Return `count` concrete records for the batch `slot`, padded to `size` bytes in total."""
     names = (f"{slot}.{number}".ljust(NAME_BYTES).encode() for number in range(1, count + 1))
     first, *others = names
     spare = b" " * (size - count * LEAST_BYTES)

@@ -75,7 +75,7 @@ def _source_link(place: str) -> str:
 
 
 def _context_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the paragraphs on a bug's harm, its conditions and its places."""
+    """Yield the paragraphs on what users see of a bug, what triggers it, and where its code is."""
     yield f"**{bug.seen_as}**"
     if bug.hole:
         yield f"{bug.hole.way} (A frontend is a node's `BrokerServer`, and its view is the cache.)"
@@ -111,7 +111,7 @@ def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
 
 
 def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield a bug's run as steps and as a diagram, how Malachi differs, and its command."""
+    """Yield the section of a bug report that shows, step by step, the run that causes the harm."""
     shown = _displayed_run(status, run)
     assert shown.scene is not None, "a displayed counterexample has a diagram"
     yield from ("### Interleaving", f"{ONE_NODE} {legend_of(shown.scene)}")
@@ -166,7 +166,7 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
 
 
 def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
-    """Yield the text on how to verify a bug's fix: its scenarios or test, if any, and commands."""
+    """Yield the paragraphs that say how to reproduce a bug and so verify its fix."""
     if bug.scripts:
         yield "These break a promise in the model, and print the steps that a test has to play:"
         commands = [f"malachi-model check {each}:callers=today" for each in bug.scripts]

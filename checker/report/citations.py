@@ -173,7 +173,7 @@ def citations_in_file(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[s
 
 
 def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace, tuple[str, ...]]]:
-    """Yield a module and its definitions, each with its clause ids; nothing if no id occurs."""
+    """Yield a module and its definitions with the clause ids they cite, if the file has any id."""
     if not ID.search(source):
         return
     lines, tree = source.splitlines(), ast.parse(source)

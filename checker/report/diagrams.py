@@ -162,11 +162,7 @@ def refreshing_frontend(parts: Parts) -> Frontend:
 
 
 def roll_label(parts: Parts) -> str:
-    """Label a state by the progress of the first segment's roll.
-
-    The label says whether the roll is pending, whether its fence is awaited, and how the control
-    plane lists the segment.
-    """
+    """Label a state by how far the roll of the first segment has progressed."""
     front = refreshing_frontend(parts)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
@@ -247,7 +243,7 @@ def quoted(text: str) -> str:
 def draw_arrows(
     name: str, title: str, arrows: dict[tuple[str, str], str], start: str = ""
 ) -> GraphDrawing:
-    """Draw `arrows`, which maps (from, to) to a label; the node `start` gets a double border."""
+    """Return a drawing of the directed graph `arrows`, which maps (from, to) to an edge's label."""
     made = empty_graph(quoted(name))
     for node in dict.fromkeys(end for ends in sorted(arrows) for end in ends):
         made.add_node(pydot.Node(quoted(node), peripheries="2" if node == start else "1"))

@@ -138,7 +138,7 @@ class RecordResult:
         )
 
     def as_json(self, *, has_trace: bool = True) -> dict[str, object]:
-        """Return this result's common JSON fields; the trace only if `has_trace` is set."""
+        """Return the JSON fields that results of defects, findings and assumptions all have."""
         record, trace = self.record, self.trace if has_trace else None
         return {
             "name": record.name,
@@ -183,7 +183,7 @@ class RecordResults:
 
 
 def search_recorded(records: Sequence[ExpectedSearch]) -> RecordResults:
-    """Search defects, findings or assumptions on all cores; if interrupted, return what is done."""
+    """Run the searches in parallel and return their results, which an interrupt leaves partial."""
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
@@ -282,14 +282,14 @@ class DefectsAndFindings:
 
 
 def expected_records() -> list[ExpectedSearch]:
-    """Return the expected searches of all findings, which are slower, and then all defects."""
+    """Return the search to run for every finding and defect, with the slower findings first."""
     return [*map(expectation_of, FINDINGS), *map(expectation_of, DEFECTS)]
 
 
 def split_results(
     records: Sequence[ExpectedSearch], ends: Mapping[int, Report]
 ) -> DefectsAndFindings:
-    """Split the search reports, keyed by record index, into those of defects and findings."""
+    """Pair each record with the report at its index in `ends`, and split defects from findings."""
     defects, findings = (
         _pair_with_reports({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
         for kind in ("defect", "finding")

@@ -147,7 +147,7 @@ def remedy_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
 
 
 def heading_of(name: str, title: str) -> str:
-    """Return a heading such as `D09 SEAL-KEEPS-MAX`; only the title if `name` is lower case."""
+    """Return a heading such as `D09 SEAL-KEEPS-MAX`. A lower-case name is left out."""
     return title if name.islower() else f"{name} {title}"
 
 

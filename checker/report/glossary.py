@@ -71,7 +71,7 @@ def word_definitions() -> Definitions:
 
 @cache
 def excuses() -> Definitions:
-    """Return the cause of each excuse, the condition that it suspends, and when it ends."""
+    """Return the manual's definition of each excuse: a reason for a failed or stale answer."""
     about = "An excuse is a reason for which an answer to a client may fail or be stale."
     return {
         row.pop("excuse"): (("about", about), *row.items(), ("defined in", PROMISES))

@@ -105,7 +105,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
 
 
 def facts_of(subject: Bug | Hole) -> dict[str, str]:
-    """Return the paragraphs that describe a bug, or a hole that Malachi lacks, by heading."""
+    """Return the paragraphs that describe a bug or a hole, keyed by their headings."""
     if isinstance(subject, Bug):
         return _facts_of_bug(subject)
     return {
@@ -117,7 +117,7 @@ def facts_of(subject: Bug | Hole) -> dict[str, str]:
 
 
 def finding_lines(subject: Bug | Hole) -> dict[str, str]:
-    """Return a line for each finding of a bug or hole, by name; first those possible today."""
+    """Map each finding of a bug or hole to a line on its status in today's Malachi."""
     hole = subject.hole if isinstance(subject, Bug) else subject
     if hole is None:
         return {}

@@ -112,7 +112,7 @@ class ShownStep:
 
 
 def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
-    """Replay a counterexample; return its steps with messages, marking only the relevant holes."""
+    """Replay a counterexample to find each step's messages, and where the hole behind it opens."""
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
         shown.append(replay_step(steps[move.step], before, move, shown))
@@ -123,7 +123,10 @@ def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[
 def keep_relevant_holes(
     steps: Iterable[ShownStep], hole: Hole | None, broken: AbstractSet[str]
 ) -> tuple[ShownStep, ...]:
-    """Keep in each step only `hole`; if it is None, the holes known to break one of `broken`."""
+    """Return the steps without the marks of holes that are unrelated to the violation.
+
+    Only `hole` stays or, if it is None, each hole known to break an invariant in `broken`.
+    """
     wanted = [hole] if hole else [each for each in CAUSES if not broken.isdisjoint(each.breaks)]
     return tuple(replace(it, holes=tuple(filter(wanted.__contains__, it.holes))) for it in steps)
 
@@ -142,7 +145,7 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
 
 
 def shortened_label(label: str) -> str:
-    """Return a step's label; that of a failed audit is cut to its last act, which fails."""
+    """Return a step's label for display, with a failed audit reduced to the act that fails."""
     acts = label.removeprefix("the audit: ")
     return label if acts == label else f"the audit fails: {acts.rpartition(' / ')[2]}"
 
@@ -155,7 +158,7 @@ def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_Messa
         # The control plane between two commands of one step is not kept.
         log.add(event, None if any(map(commands_in, events[at:])) else planes[1])
         log.holes.update(_holes_of_event(event, *planes))
-    log.add_listing(0, planes[1])
+    log.note_listing_after_create_or_delete(0, planes[1])
 
 
 def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog") -> None:
@@ -177,7 +180,7 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
             for each in events[at : at + 1]:
                 late = {"is_late": True} if task.name == command_lands.__name__ else {}
                 log.add(each.event._replace(args={**each.event.args, **late}), each.after.plane)
-        log.add_listing(first, cluster.control)
+        log.note_listing_after_create_or_delete(first, cluster.control)
 
 
 class _ClientTraced(Traced):
@@ -189,6 +192,7 @@ class _ClientTraced(Traced):
         """The messages that no event has, by the number of events before them."""
 
     def report(self, fact: facts.Fact) -> None:
+        """Report a fact, and keep it as a message if it is a producer's request or its answer."""
         super().report(fact)
         if isinstance(fact, ClientFact):
             # A request is reported once it is routed, but came before the commands that route it.
@@ -200,12 +204,12 @@ class _ClientTraced(Traced):
         super().emit(happening)
         if isinstance(happening, happenings.Measured):
             shown = [each for some in self.told.values() for each in some]
-            new = [each for each in _probes(self.name, happening) if each not in shown]
+            new = [each for each in _recovery_messages(self.name, happening) if each not in shown]
             self.told.setdefault(len(self.events), []).extend(new)
 
 
-def _probes(front: str, measured: happenings.Measured) -> Iterator[Message]:
-    """If replicas differ, yield a recovery's messages; note a horizon not at the primary's end."""
+def _recovery_messages(front: str, measured: happenings.Measured) -> Iterator[Message]:
+    """Yield the messages in which a recovery asks where the copies end, if the answers differ."""
     replicas, answers, end = measured.segment.replica_set, measured.answers, measured.end
     if len({answers.get(each) for each in replicas}) == 1:
         return
@@ -273,7 +277,7 @@ class _MessageLog:
         """The latest read that gave a page, joined with the pages before it, and its answer."""
 
     def add(self, event: AnyEvent, plane: View | None) -> None:
-        """Add the messages of an event, after which the control plane is `plane`, if known."""
+        """Add the messages of an event. `plane` is the control plane after the event, if known."""
         if isinstance(event, OuterEvent):
             self.messages += self._messages_outside_frontends(event)
             return
@@ -289,8 +293,11 @@ class _MessageLog:
             note = _note(event.frontend, f"after {event.call}: {said}")
             self.messages += [note] * (note not in self.messages)
 
-    def add_listing(self, first: int, plane: View) -> None:
-        """Note the control plane's contents if a message from `first` on creates or deletes."""
+    def note_listing_after_create_or_delete(self, first: int, plane: View) -> None:
+        """Add a note on what the control plane lists after a create or delete command.
+
+        Only the messages from index `first` on are searched for such a command.
+        """
         if any(each.text.startswith(("delete_", "create_")) for each in self.messages[first:]):
             listed = _view_texts(plane) | ({} if merged(plane).segments else {"segments": "none"})
             self.messages.append(_note(PLANE, f"now lists {_join_texts(listed)}"))
@@ -373,7 +380,10 @@ class _MessageLog:
             yield _note(broker, f"{CHANGES[call]} its copy of {_brief(segment)}{held}")
 
     def _primary_of(self, segment: SegmentId, front: str) -> str:
-        """Return a segment's primary by `front`'s view, else the control plane, else `primary`."""
+        """Return the name of a segment's primary, preferring `front`'s view to the control plane.
+
+        If neither names one, the result is the placeholder "primary".
+        """
         values = (state.get(name) for name in (front, "control") for state in self._states)
         views = (each.view if isinstance(each, Frontend) else each for each in values)
         listed = (merged(each).segments.get(segment) for each in views if isinstance(each, View))
@@ -385,7 +395,7 @@ def _note(participant: str, text: str) -> Message:
 
 
 def _request_messages(event: Event) -> Iterator[Message]:
-    """Yield the commands, batches and reads that a call sends, each with its answer."""
+    """Yield the messages for the commands, batches and reads that a call sends, and any answers."""
     front, deliveries = event.frontend, iter(event.args.get("deliveries", ()))
     for kind, asked, got in event.effects:
         if kind == "command":
@@ -405,7 +415,7 @@ def _request_messages(event: Event) -> Iterator[Message]:
 def _batch_messages(
     front: str, broker: str, segment: SegmentId, records: object, reached: Iterable[str] | None
 ) -> Iterator[Message]:
-    """Yield a batch's messages to its primary and followers; a lost batch has `reached=None`."""
+    """Yield the messages that carry a batch to its replicas. If `reached` is None, it is lost."""
     text = f"append {_brief(records)} to {_brief(segment)}"
     if reached is None:
         yield Message("loses", front, broker, f"{text} (lost)")
@@ -455,7 +465,7 @@ def _query_text(event: Event) -> str:
 
 
 def _source_ranges(event: Event) -> tuple[RangeId, ...]:
-    """Return the ancestors of the range that a call reads, as its view has them, and that range."""
+    """Return the ranges that a read goes through: the known ancestors, then the range itself."""
     block = merged(event.before.view).ranges.get(event.args["range"])
     return (*(block.parents if block else ()), event.args["range"])
 
@@ -538,7 +548,7 @@ def _view_diff_text(held: View, read: View) -> str:
 
 
 def _head_changes(event: Event) -> Iterator[str]:
-    """Yield how a call changed its frontend's heads, apart from a new one that it registered."""
+    """Yield a phrase for each head that a call drops, replaces or adopts from the view."""
     accepted = (command for command, reply in commands_in(event) if reply == replies.Ok())
     registered = {it.segment_id for it in accepted if isinstance(it, commands.RegisterSegment)}
     for each in sorted({*event.before.heads, *event.after.heads}):
@@ -553,10 +563,7 @@ def _head_changes(event: Event) -> Iterator[str]:
 
 
 def _frontend_changes(event: Event, plane: View | None) -> Iterator[str]:
-    """Yield what a call changed in a frontend's brokers, heads and (unless it produces) counters.
-
-    If it changed the view or sent a command, also yield where the view differs from `plane`.
-    """
+    """Yield phrases on a call's notable changes to its frontend, and on errors left in its view."""
     old, new = event.before, event.after
     if old.options.brokers != new.options.brokers:
         yield f"will place new segments only on {_brief(new.options.brokers)}"

@@ -27,7 +27,7 @@ def diagram_of_trace(model: Model, trace: Trace, hole: Hole | None = None) -> Se
 
 
 def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagram:
-    """Return the sequence diagram of some steps; without messages, its only lane is `scope`."""
+    """Return a sequence diagram of the steps. If they have no messages, `scope` names its lane."""
     names = sorted({who for it in steps for one in it.messages for who in one.participants})
     lanes = dict.fromkeys(name for lane in LANES for name in names if re.fullmatch(lane, name))
     return SequenceDiagram(tuple(lanes) or (scope,), steps)
@@ -196,7 +196,7 @@ class _Canvas:
     def draw_text(
         self, style: str, text: str, left: int, right: int, *, fits: bool = False
     ) -> None:
-        """Draw wrapped text in a box from `left` to `right`; with `fits`, in the smallest one."""
+        """Draw wrapped text in a box from `left` to `right`. `fits` shrinks the box to the text."""
         lines = wrap(text, int((right - left - 2 * PAD) / LETTER), break_on_hyphens=False) or [""]
         width = int(max(map(len, lines)) * LETTER) + 2 * PAD if fits else right - left
         left, height = (left + right - width) // 2, LINE * len(lines) + PAD
@@ -219,7 +219,7 @@ class _Canvas:
         self.y = bottom
 
     def draw_step(self, number: int, step: ShownStep) -> None:
-        """Draw a step's label and messages; if it opens a hole, also the mark and a frame."""
+        """Draw a step's label and messages, and highlight the step if it opens a hole."""
         top, left, right = self.y, EDGE, self.width - EDGE
         self.draw_text("step", f"{number}. {step.label}", left, right)
         for message in step.messages:

@@ -99,7 +99,10 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 
 
 def search_words(plain: Sequence[str]) -> LookupResult:
-    """Return the clauses with most of these words, best first; raise if a word is in no clause."""
+    """Return the clauses that contain the most of these words, the most relevant first.
+
+    Raises UnknownNameError if one of the words is in no clause.
+    """
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -137,10 +140,7 @@ def glossary() -> dict[str, str]:
 
 
 def quoted_names() -> dict[str, tuple[Clause, ...]]:
-    """Map each name that clauses put in backticks, such as an option, to those clauses.
-
-    The names are in order of appearance.
-    """
+    """Map each name that clauses put in backticks to those clauses, in order of appearance."""
     found: dict[str, dict[str, Clause]] = {}
     for clause in clauses():
         for word in _WORD.findall(f"{clause.sentence} {clause.why}"):
@@ -156,7 +156,7 @@ def clauses_with(word: str) -> tuple[Clause, ...]:
 
 
 def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
-    """Yield (id, score) for each clause with a form of `word`, searching reasons only if asked."""
+    """Yield the id and relevance score of each clause that contains some form of `word`."""
     stem = stem_of(word)
     for clause in clauses() if _PLAIN.fullmatch(word) else ():
         weighed = zip(WEIGHTS, stems_in(clause), strict=True)
@@ -187,7 +187,7 @@ def properties() -> dict[str, str]:
 
 
 def spellings(name: str) -> Iterator[str]:
-    """Yield a name in lower case without `?`, `()` or `/5`, and then with the prefix `is_`."""
+    """Yield the ways in which the specification may spell a name such as Elixir's `sealed?/1`."""
     plain = _ARITY.sub("", name.lower()).removesuffix("()").removesuffix("?")
     yield plain
     if not plain.startswith("is_"):

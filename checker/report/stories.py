@@ -140,6 +140,7 @@ def plain_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
 
 
 def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample as lines of plain text, or a notice that there is none."""
     if not told.steps:
         yield UNBROKEN
         return
@@ -202,6 +203,7 @@ def _markdown_page_lines(found: Explanation, told: DisplayedRun) -> Iterator[str
 
 
 def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample and its diagram as Markdown, or a notice that there is none."""
     if not told.steps:
         yield UNBROKEN
         return

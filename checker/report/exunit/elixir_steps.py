@@ -117,7 +117,7 @@ def _step_lines(run: HarmfulRun, at: int) -> Iterator[str]:
 
 
 def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912 - one case for each task
-    """Yield the Elixir lines for the action of a client or a frontend."""
+    """Yield the Elixir lines, if any, that perform a task. Raise NoHelperError if no helper can."""
     later = [each.task for each in run.moments[at + 1 :]]
     own = node_atom(task.front)
     match task.name, *task.given:
@@ -214,7 +214,7 @@ def _roll_lines(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[
 
 
 def _reaches_option(run: HarmfulRun, task: Task) -> str:
-    """Return the option `reaches:`, the followers that a fault spares; empty without a fault."""
+    """Return the Elixir option that lists the followers reached despite a task's fault, if any."""
     if not task.fault:
         return ""
     if task.fault == "it misses every follower":
@@ -226,7 +226,10 @@ def _reaches_option(run: HarmfulRun, task: Task) -> str:
 
 
 def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the Elixir assertion that fails at the last step, `lines`, or raise NoHelperError."""
+    """Yield the end of a test: its last step and the assertion of the promise that it breaks.
+
+    `lines` is the Elixir code of that step. Raises NoHelperError if no assertion fits.
+    """
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")
@@ -241,7 +244,7 @@ def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
 
 
 def _setting_comparison(moment: ScriptStep) -> str:
-    """Return an Elixir comparison for the first topic setting that a node reports wrongly."""
+    """Return the Elixir condition that a node's first wrong answer to a lookup fails to meet."""
     (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
     lookups = (each for each in moment.answers if isinstance(each, Lookup))
     setting, allowed = next(

@@ -50,7 +50,11 @@ class HarmfulRun:
 
 
 def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | None:
-    """Return a script's shortest harmful run, or None; raise KeyboardInterrupt if cut short."""
+    """Search a scripted scope for its shortest run that breaks a promise; return None if none.
+
+    With `is_for_test`, only harm that a client sees counts. An unfinished search raises
+    KeyboardInterrupt.
+    """
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"
