@@ -76,13 +76,23 @@ Catalog = Map[VnodeId, Shard]
 
 
 def whole(catalog: Catalog) -> Shard:
-    """All vnodes of a catalog together."""
+    """All vnodes of a catalog together.
+
+    A listed topic has the positions of its own vnode. A deleted topic of the same name may have
+    left others elsewhere (RNG-23), which nobody is routed to.
+    """
     shards = list(catalog.values())
+    topics = Map(pair for shard in shards for pair in shard.topics.items())
     return Shard(
-        Map(pair for shard in shards for pair in shard.topics.items()),
+        topics,
         Map(pair for shard in shards for pair in shard.ranges.items()),
         Map(pair for shard in shards for pair in shard.segments.items()),
-        Map(pair for shard in shards for pair in shard.committed.items()),
+        Map(
+            ((group, topic), positions)
+            for shard in shards
+            for (group, topic), positions in shard.committed.items()
+            if topic in shard.topics or topic not in topics
+        ),
     )
 
 

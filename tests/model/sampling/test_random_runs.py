@@ -262,3 +262,18 @@ def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
     report = searched(steps, frozenset({"fetch-topic", "known-ends"}))
 
     assert (report.verdict, report.but_for) == ("holds", ("stale-replay",))
+
+
+def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit():
+    steps = (
+        "1: f1 produces a2 at once",
+        "2: f1 deletes t and creates it again at once",
+        "3: f1 commits r1 at 2.2 for h",
+        "4: f2 deletes t and creates it again, but create_topic is late",
+        "4: goes on",
+        "5: t moves to a new vnode",
+        "4: goes on",
+        "6: f1 commits r2 at 3.2 for h",
+    )
+
+    assert searched(steps).verdict == "holds"
