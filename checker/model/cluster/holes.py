@@ -300,12 +300,15 @@ def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
 
 
 @detects("moved-head", "fetch-topic")
-def head_is_moved_in_the_view(it: Replied, _cluster: Cluster) -> bool:
-    """Return whether a move gave other replicas to a segment that its sender lists as active."""
+def head_is_moved_in_the_view(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a move gave an unfenced primary to a segment that its sender calls active."""
     if not isinstance(it.command, commands.SetSegmentReplicas) or it.came == it.held:
         return False
     listed = _listed_segment(it.came, it.command.segment_id)
-    return listed is not None and listed.length is None
+    if listed is None or listed.length is not None:
+        return False
+    fenced = {broker for broker, log in cluster.copies(it.command.segment_id).items() if log.fenced}
+    return fenced.isdisjoint(listed.replica_set[:1])
 
 
 # Reads
