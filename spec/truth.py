@@ -81,7 +81,7 @@ def whole(catalog: Catalog) -> Shard:
     A listed topic has the positions of its own vnode. A deleted topic of the same name may have
     left others elsewhere (RNG-23), which nobody is routed to.
     """
-    shards = list(catalog.values())
+    shards = [catalog[each] for each in sorted(catalog)]
     topics = Map(pair for shard in shards for pair in shard.topics.items())
     return Shard(
         topics,

@@ -264,16 +264,9 @@ def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
     assert (report.verdict, report.but_for) == ("holds", ("stale-replay",))
 
 
-def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit():
-    steps = (
-        "1: f1 produces a2 at once",
-        "2: f1 deletes t and creates it again at once",
-        "3: f1 commits r1 at 2.2 for h",
-        "4: f2 deletes t and creates it again, but create_topic is late",
-        "4: goes on",
-        "5: t moves to a new vnode",
-        "4: goes on",
-        "6: f1 commits r2 at 3.2 for h",
-    )
+@pytest.mark.parametrize("vnode", ["new", "new first"])
+def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit(vnode):
+    steps = ("1: f1 commits r0 at 0.2 for h", "2: f1 deletes t at once")
+    steps += (f"3: t moves to a {vnode} vnode", "4: f1 creates t at once")
 
-    assert searched(steps).verdict == "holds"
+    assert searched((*steps, "5: f1 commits r1 at 0.3 for h")).verdict == "holds"
