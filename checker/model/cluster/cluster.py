@@ -559,13 +559,17 @@ class Cluster:
         self.report(facts.OnDisks(Map(found)))
 
     def fenced_end(self, record: Record) -> Offset | None:
-        """Return where the longest fenced copy that holds a record ends; None if there is none."""
-        ends = (
-            log.end
-            for copies in self.disks.values()
-            for log in copies.values()
-            if log.fenced and any(each.value == record.value for each in log.records)
-        )
+        """Return where a record's segment ends, if a fenced copy holds the record; else None.
+
+        Until the seal its open copies count too: a fenced minority stops no acknowledgement.
+        """
+        ends: list[Offset] = []
+        for segment_id, copies in self.disks.items():
+            fenced = [log for log in copies.values() if log.fenced]
+            if any(each.value == record.value for log in fenced for each in log.records):
+                listed = vnodes.merged(self.control).segments.get(segment_id)
+                is_active = listed is not None and listed.length is None
+                ends += (log.end for log in (copies.values() if is_active else fenced))
         return max(ends, default=None)
 
     def is_up(self, broker: Broker) -> bool:

@@ -270,3 +270,17 @@ def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit
     steps += (f"3: t moves to a {vnode} vnode", "4: f1 creates t at once")
 
     assert searched((*steps, "5: f1 commits r1 at 0.3 for h")).verdict == "holds"
+
+
+def test_a_record_beyond_one_fenced_follower_is_still_of_the_same_segment():
+    """The primary is mute, and f1 has its end from an older acknowledgement (RFR-23)."""
+    steps = (
+        *("1: f1 produces a1", "1: goes on", "1: goes on", "1: goes on"),
+        "2: f2 fails over from b1 at once, but the fence does not reach b3",
+        "3: f2 produces c0 at once",
+        "4: b1 stops and f1 fails over at once, but the fence does not reach b3",
+        "1: goes on",
+        "5: the consumer reads through f1 at once",
+    )
+
+    assert searched(steps, brokers=3, replicas=3).verdict == "holds"
