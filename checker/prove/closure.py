@@ -46,7 +46,7 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
 
 
 def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
-    """Return the values of a map, but none of a `LazyMap`, which the step has not changed."""
+    """Return the values of a map, or nothing for a `LazyMap`, since no step has changed that."""
     return () if isinstance(part, LazyMap) else part.values()
 
 

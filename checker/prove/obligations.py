@@ -291,10 +291,7 @@ def _add_acknowledged_batch(
 
 
 def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """Return the obligation that fences are resent and awaited according to their timeouts.
-
-    It covers any current time and any length of timeout.
-    """
+    """Return the obligation that fences are resent and awaited on time, for any timeout."""
 
     def claim_fence_timeouts(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)

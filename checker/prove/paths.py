@@ -240,10 +240,7 @@ class Explorer(Draw):
             self._sofar.assumed.append(clauses)
 
     def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
-        """Explore the paths of `run` under the current path's constraints, and yield them.
-
-        The current path continues unchanged afterwards.
-        """
+        """Yield the paths of `run` under the current path's constraints, which stay unchanged."""
         inner = Explorer(self.solver)
         inner.witness = dict(self.witness)
         inner._base = self._facts.copy()
@@ -329,9 +326,11 @@ class Explorer(Draw):
                 self.solver.pop()
 
     def _is_replaying(self) -> bool:
+        """Return whether this run is still repeating the decisions of the previous run."""
         return self._sofar.position < len(self._turns)
 
     def _as_code_path(self, outcome: Result) -> CodePath[Result]:
+        """Return the choices and constraints of this run, with its outcome, as a `CodePath`."""
         sofar = self._sofar
         return CodePath(
             dict(sofar.picks),

@@ -236,7 +236,7 @@ class ProverThread(Thread):
         self.process: subprocess.Popen[str] | None = None
 
     def run(self) -> None:
-        """Have the process prove each name in the queue, then kill the process."""
+        """Have the prover process decide the waiting obligations, and queue their results."""
         while self.waiting:
             try:
                 name = self.waiting.popleft()

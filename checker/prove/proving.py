@@ -114,18 +114,14 @@ def claim(law: Judgement, *shown: object) -> Claim:
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
-    """Return the claim that each changed state variable still has the form the proof assumes.
-
-    Each change is a pair of the old and the new value.
-    """
+    """Return the claim that each (old, new) change leaves a value in the form the proof assumes."""
     return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(has_assumed_form(*each) for each in changes))
 
 
 def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     """Yield a claim for each of the given invariants about the calls that a frontend made.
 
-    The table in `invariants/table.py` says how each invariant gets its arguments from the calls'
-    events.
+    `invariants/table.py` says how each invariant gets its arguments from the calls' events.
     """
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
@@ -382,10 +378,7 @@ class ObligationResult:
 
 
 def proof_settings(segments: int) -> World:
-    """Return the settings of the model whose steps are proved.
-
-    They enable every kind of step and fault that the proof covers.
-    """
+    """Return the settings of the proved model, with every step and fault that the proof covers."""
     return World(
         batches=((1,), (1,)), segments=segments, refreshes=(1, 0), sweepers=("f1",), faults=1
     )
@@ -403,10 +396,7 @@ def model_for(rules: Rules, segments: int) -> Model:
 
 
 def steps_to_prove(model: Model) -> tuple[Step, ...]:
-    """Return the steps in `STATES_BEFORE` that involve the first frontend only, or no frontend.
-
-    The second frontend's steps are symmetric to the first's.
-    """
+    """Return the steps that the proof covers, without the second frontend's symmetric ones."""
     return tuple(
         step
         for step in model.steps

@@ -317,10 +317,7 @@ class PageRead:
         )
 
     def covers(self, place: StreamPosition) -> bool:
-        """Return whether the page covers a position: it lies between the old and new cursors.
-
-        The request's cursor is included, and the cursor that the page returns is not.
-        """
+        """Return whether a position is at or after the request's cursor, and before the page's."""
         begun, ended = cursor_pair(self.cursor), cursor_pair(self.page.cursor, self.sources)
         return bool(begun <= (place.source, place.offset) < ended)
 
@@ -501,6 +498,7 @@ def _view_with_segments(sources: Sequence[AnyRange], view: View) -> View:
 
 
 def _lazy_range_text(source: AnyRange) -> Callable[[], str]:
+    """Return a function that describes a range's segments, for a counterexample."""
     def describe_segments() -> str:
         return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 

@@ -188,7 +188,7 @@ def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
 def model_checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
     """Return the model of a scope, reduced to checking only the invariants `laws`.
 
-    Its frontends keep a journal of their commands only if one of these invariants needs it.
+    Its frontends keep a journal of their commands only if all of these invariants need it.
     """
     model = build_model(name, bounds, rules)
     parts = dict(model.initial)

@@ -71,10 +71,7 @@ class Regions:
         return found
 
     def smallest_values(self, region: int) -> Values:
-        """Return small concrete values of the unknowns that satisfy a region's constraints.
-
-        Their sum is minimal or nearly minimal.
-        """
+        """Return concrete values of the unknowns in a region, with a nearly minimal sum."""
         best = self._solver.satisfying_values(*self.atoms[region])
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)

@@ -50,6 +50,7 @@ class LazyMap(Generic[Key, Value]):
         self.make = make
 
     def _materialised(self) -> Map[Key, Value]:
+        """Return this map as an ordinary `Map`. The first call on a path chooses its entry."""
         value = active_draw().once(self.name, self.make)
         return Map() if value is None else Map({self.key: value})
 
@@ -115,6 +116,7 @@ class LazyTuple(Generic[Value]):
         self.options = options
 
     def _materialised(self) -> tuple[Value, ...]:
+        """Return the tuple that this path has chosen. The first call makes that choice."""
         return active_draw().once(self.name, lambda draw: draw.pick(self.name, self.options))
 
     def __getitem__(self, place: int) -> Value:
@@ -380,7 +382,7 @@ class AnyRun(Record):
 
 
 def run_of(count: int, byte_size: int, overhead: int) -> AnyRun:
-    """Return an `AnyRun` of `count` records, with one value of `byte_size - overhead` bytes."""
+    """Return an `AnyRun` of `count` records that take `byte_size` bytes, `overhead` included."""
     return AnyRun(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 

@@ -187,8 +187,7 @@ class StateDrawer:
     def _as_viewed(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
 
-        Its length is arbitrary if the proof does not assume that views agree with the control
-        plane.
+        Its length is arbitrary unless the proof assumes that views agree with the control plane.
         """
         law = supporting.a_view_lists_what_the_control_plane_does
         if entry.length is None or self.assumes(law):
@@ -196,9 +195,9 @@ class StateDrawer:
         return replace(entry, length=Count(active_draw().integer(f"{name} lists s{seq}.length", 0)))
 
     def any_frontend(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """Return a symbolic frontend; with `floors`, its next segment number is concrete.
+        """Return a symbolic frontend that knows at most the segments in `entries`.
 
-        It knows only the segments in `entries`, with their true starts if the proof assumes so.
+        With `floors`, its next segment number is concrete, with one execution path for each value.
         """
         view = self.any_earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
@@ -221,7 +220,10 @@ class StateDrawer:
     def any_copies(
         self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
     ) -> Copies | None:
-        """Return a segment's symbolic copies in one of `forms` (see `FORMS`), or None."""
+        """Return a segment's symbolic copies in one of `forms`, or None for the form None.
+
+        Each other form says whether the primary's log and the majority's log are fenced.
+        """
         form = self.draw.pick(f"{name} is", forms)
         if form is None:
             return None
@@ -293,12 +295,15 @@ class StateDrawer:
         return Fence(Roll(RANGE, segment_id, first_replicas(segment_id.seq)[0], start), closed)
 
     def fence_reply(self, name: str, latch: Latch) -> Closed:
-        """Return a fence's reply: the latch's size and, if the proof assumes so, its end."""
+        """Return the reply to a fence of a log with this latch.
+
+        The reply's end is arbitrary unless the proof assumes that replies agree with latches.
+        """
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
         return Closed(self.known_or_any_offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
     def _start_in_message(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
-        """Return the start offset that a message gives for its segment."""
+        """Return a segment's listed start, or a new unknown if a message may have it wrong."""
         law = supporting.a_message_names_its_segment_where_it_begins
         return self.known_or_any_offset(name, entries[segment_id.seq].start_offset, law)
 
@@ -512,7 +517,7 @@ class StepState:
 
 
 def _draw_before_plan(state: StepState) -> None:
-    """Build the symbolic state before a new batch is planned.
+    """Add to `state` an arbitrary frontend that has not yet planned its batch.
 
     This also covers the retry of a batch that waited for a seal. The same function plans a retry,
     and it starts from a subset of these states.
@@ -522,13 +527,13 @@ def _draw_before_plan(state: StepState) -> None:
 
 
 def _draw_before_batch_reply(state: StepState) -> None:
-    """Draw the state before a batch's answer arrives: an answered batch, and a frontend."""
+    """Add to `state` an arbitrary frontend, and a batch whose answer is on its way."""
     state.parts["f1.1"] = state.cast.any_answered_batch("f1.1", state.pick_segment(), state.entries)
     state.add_frontend()
 
 
 def _draw_before_batch_loss(state: StepState) -> None:
-    """Draw the state before a batch is lost: a batch under way, and a frontend."""
+    """Add to `state` an arbitrary frontend, and a batch that it has sent."""
     state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", state.pick_segment(), state.entries)
     state.add_frontend()
 
@@ -571,10 +576,7 @@ def _draw_before_sweep(state: StepState) -> None:
 
 
 def _draw_before_failover(state: StepState) -> None:
-    """Build the symbolic state before a failover, which seals a segment at its followers' end.
-
-    The offsets that a batch was given must be below that end.
-    """
+    """Add to `state` arbitrary copies of the step's segment, and perhaps a message about it."""
     state.add_other_message(state.segment_seq(), state.add_copies(state.segment_seq()))
 
 
@@ -584,7 +586,7 @@ def _draw_before_view_read(state: StepState) -> None:
 
 
 def _draw_before_view_install(state: StepState) -> None:
-    """Draw the state before a refresh ends: a frontend, and its read of an earlier view."""
+    """Add to `state` an arbitrary frontend, and an earlier view that it has read."""
     state.add_frontend()
     state.parts["f1.read"] = Reading(0, state.cast.any_earlier_view("f1.read", state.entries))
 

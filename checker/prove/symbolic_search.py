@@ -113,6 +113,7 @@ class RegionTables(tables.Tables):
     def _intern_written_values(
         self, index: int, outcomes: Sequence[Outcome]
     ) -> tuple[tables.Row, ...]:
+        """Intern the values that each outcome of step `index` writes, and return their ids."""
         with deciding(SPELLING):
             return tuple(change.ids for change in self._intern_outcomes(index, outcomes))
 

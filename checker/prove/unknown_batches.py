@@ -95,10 +95,10 @@ class Unknowns:
         return ByteSize(unknown(THRESHOLD))
 
     def domain(self) -> Clause:
-        """Return the unknown sizes' constraints; without rolls, all batches fit in one segment.
+        """Return the constraints on the unknown sizes of batches and segments.
 
-        Each batch has at least one record, each record has room for its name, and a segment's size
-        limit is at least one byte.
+        Each batch has at least one record, and each record has room for its name. A segment's size
+        limit is positive and, if the model has no size rolls, above the sum of all batches.
         """
         found: list[Atom | bool] = [atom_of(1 - self.threshold, "<=")]
         for slot in self.slots:
@@ -245,7 +245,7 @@ def _step_with_batches(step: Step, batches: Batches) -> Step:
 
 
 def _forbid_batch_splits(rule: Function) -> Function:
-    """Wrap a rule to raise an error if it would truncate a copy in the middle of a batch."""
+    """Return the rule, changed to raise an error if it truncates a copy inside a batch."""
     owner: Any = owner_of(rule)
     rules: Any = getattr(owner, "rules", None)
     if not hasattr(rules, "cut"):

@@ -87,6 +87,7 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
+    """Return a finding's harmful run in display form, with its steps, legend and diagram."""
     finding = next(each for each in FINDINGS if each.name == status.finding)
     record = replace(expectation_of(finding), scope=status.scope, build=lambda: run.model)
     return stories.displayed_run(explain_finding(finding), record, run.trace)
@@ -104,7 +105,7 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
 
 
 def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
-    """Return the run that `run_lines` tells as a sequence diagram in SVG."""
+    """Return a finding's harmful run as a sequence diagram in SVG."""
     scene = _displayed_run(status, run).scene
     assert scene is not None, "a displayed counterexample has a diagram"
     return sequence_svg(scene, title, [f"This breaks a promise: {run.trace.law.sentence}"])
@@ -126,7 +127,7 @@ def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Itera
 
 
 def _evidence_items(bug: Bug) -> Iterator[str]:
-    """Yield a list of what was run, what was read, and what was not tried."""
+    """Yield the Markdown list items on a bug's evidence: what was run, read and not tried."""
     model = "conformance tests on " if bug.scenarios else "a model of the protocol, and "
     yield f"- Run: {model}{WHAT_RAN[bug.evidence]}."
     yield "- Read, by a language model: the functions above and their callers, at those commits."

@@ -47,9 +47,9 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
 
 
 def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
-    """Return whether the trace's invariant holds after the last step; False for a progress one.
+    """Return whether the invariant that `trace` breaks holds for its last step in `model`.
 
-    `before` is the state before that step.
+    `before` is the state before that step. For a progress goal, the result is always False.
     """
     step = next(each for each in model.steps if each.name == trace.moves[-1].step)
     laws: list[Law | StepLaw] = [*model.laws]

@@ -176,7 +176,7 @@ def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
 
 
 def _known_invariant(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
-    """Return an invariant or goal as a `KnownInvariant`, with a location if outside `spec.laws`."""
+    """Convert an invariant or a progress goal of a model to a `KnownInvariant`."""
     at = None if citations.place_of_invariant(law.name) else place_of(predicate_of(law))
     return KnownInvariant(law.name, law.clause, law.sentence, at)
 

@@ -153,7 +153,7 @@ def all_descriptions() -> Iterator[str]:
 
 
 def plan_lines() -> Iterator[str]:
-    """Yield the fixes that need no repair of the protocol, and then the steps of the plan."""
+    """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
     yield fill(
         "The repairs for Malachi, in the order in which to adopt them. Each needs only"
         " earlier ones. They were checked on the model, and have never run in Malachi."

@@ -99,7 +99,7 @@ class ShownStep:
         return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
 
     def lines(self) -> Iterator[str]:
-        """Yield a line per message between servers (with its answer), then sentences on holes."""
+        """Yield a line for each exchange between servers, then one for each hole that opens."""
         sent = [it for it in self.messages if it.kind != "does" and CLIENT not in it.participants]
         while sent:
             first = sent.pop(0)
@@ -200,7 +200,7 @@ class _ClientTraced(Traced):
             self.told.setdefault(at, []).append(_client_message(self.name, fact))
 
     def emit(self, happening: happenings.Happening) -> None:
-        """Record a happening; for a recovery, also add its new messages to `told`."""
+        """Record a happening and, if it is a recovery, keep its messages for display."""
         super().emit(happening)
         if isinstance(happening, happenings.Measured):
             shown = [each for some in self.told.values() for each in some]
@@ -391,6 +391,7 @@ class _MessageLog:
 
 
 def _note(participant: str, text: str) -> Message:
+    """Return a note on what a participant does, as a `Message` to itself."""
     return Message("does", participant, participant, text)
 
 
@@ -471,7 +472,7 @@ def _source_ranges(event: Event) -> tuple[RangeId, ...]:
 
 
 def _counter(front: Frontend, range_id: RangeId) -> str:
-    """Return a frontend's counter of a range, with its horizon if that is lower."""
+    """Format a frontend's next offset in a range, with its horizon if that is lower."""
     counter = front.offsets.get(range_id, 0)
     limit = horizon(front, range_id) if range_id in front.durable else counter
     return f"{_brief(range_id)} at {counter}" + f" (horizon {limit})" * (limit < counter)

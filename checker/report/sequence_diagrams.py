@@ -175,7 +175,7 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
 
 
 def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
-    """Yield a sentence for each step, message and mark of a diagram."""
+    """Yield a sentence for each step, each message and each hole that opens in a diagram."""
     for number, step in enumerate(scene.steps, 1):
         yield f"{number}. {step.label}."
         yield from (f"{' to '.join(each.participants)}: {each.text}." for each in step.messages)

@@ -70,7 +70,7 @@ class DisplayedRun:
     scene: SequenceDiagram | None = None
 
     def message_lines(self, number: int) -> list[str]:
-        """Return the messages and marks of the step with this number, counted from 1."""
+        """Return the lines on the messages and holes of step `number`, counted from 1."""
         return [*self.scene.steps[number - 1].lines()] if self.scene else []
 
 

@@ -24,10 +24,9 @@ def working_copy() -> Path:
 
 
 def ignored_edited_file() -> Path | None:
-    """Return a model file that the user has edited but that this process does not use.
+    """Return a model file of the current checkout that differs from the installed one, or None.
 
-    That is a file of the current checkout which differs from the installed copy. Returns None if
-    there is none.
+    This process runs the installed copy, so it ignores the user's edits to that file.
     """
     with suppress(OSError):
         root = working_copy()
@@ -40,10 +39,7 @@ def ignored_edited_file() -> Path | None:
 
 
 def path_in_model(file: str) -> str | None:
-    """Return a file's path relative to the installed sources, if it is part of the model.
-
-    Returns None for a file outside the folders in `MODELLED`.
-    """
+    """Return a file's path relative to the installed sources, or None if it is not in the model."""
     path = Path(file).resolve()
     is_modelled = any(path.is_relative_to(INSTALLED / each) for each in MODELLED)
     return path.relative_to(INSTALLED).as_posix() if is_modelled else None

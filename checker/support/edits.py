@@ -67,6 +67,7 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
 
 
 def _stripped_definitions(source: str) -> dict[str, Definition]:
+    """Return the definitions in Python source by name, without docstrings and type hints."""
     return dict(definitions(parse_stripped(source, is_typed=False).body))
 
 

@@ -74,7 +74,7 @@ def batch_arrives(scene: Scene) -> None:
 
 
 def copies_grow(scene: Scene) -> None:
-    """Prove that the invariant is kept if any replicas extend their copies as a batch may."""
+    """Prove that a segment's invariant still holds after a batch extends any of its copies."""
     sent = scene.dispatch(scene.batch())
     it = scene.assume_valid(sent.segment_id, sent.replica_set)
     changed = AnySubset(scene, "it grows at", sent.replica_set)
@@ -108,7 +108,7 @@ def batch_reaches_follower(scene: Scene) -> None:
 
 
 def batch_is_acknowledged(scene: Scene) -> None:
-    """Prove the step in which a primary counts itself and the followers that hold a batch."""
+    """Prove that a batch is committed if its primary counts a quorum of replicas that hold it."""
     sent, end = scene.dispatch(scene.batch()), any_integer("end")
     holders = (sent.primary, *AnySubset(scene, "it is held by", sent.replica_set[1:]))
     for each in broker_numbers(holders):
@@ -118,7 +118,7 @@ def batch_is_acknowledged(scene: Scene) -> None:
 
 
 def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[Lifetime, Broker, Log | None]:
-    """Return a segment's assumed-valid `Lifetime`, an arbitrary broker, and its copy or None."""
+    """Assume that a segment is valid, and return its `Lifetime`, any broker and its copy there."""
     it, (broker,) = scene.assume_valid(segment_id), scene.brokers("broker", 1)
     return it, broker, scene.copy(segment_id, broker, "copy")
 
@@ -205,7 +205,7 @@ def old_copy_is_cleared(scene: Scene) -> None:
 
 
 def replica_tells_its_end(scene: Scene) -> None:
-    """Prove the step in which a broker answers a recovery."""
+    """Prove the step in which a broker tells a recovering frontend where its copy ends."""
     it, broker, log = _any_copy(scene, segment_id := scene.segment_id("segment"))
     scene.assumed += (it.is_opened, equal(start := any_integer("start"), it.start))
     end = (scene.rules.confirmed_end or end_of)(log or Log(start))

@@ -98,10 +98,7 @@ def replies_to(command: Command) -> tuple[CommandReply, ...]:
 
 
 def reply_guarantee(command: Command, reply: CommandReply) -> tuple[Any, ...]:
-    """Return what a reply guarantees, as the tuple (invariant, *arguments).
-
-    The result is empty if the reply guarantees nothing.
-    """
+    """Return what a reply guarantees as (invariant, *arguments), or () if it guarantees nothing."""
     if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
         replicas = broker_numbers(command.replica_set)
         return invariant.a_head_is_as_it_was_opened, command.start_offset, replicas
@@ -165,7 +162,10 @@ class RaftLog:
         return new
 
     def _lifetime_after(self, segment: Segment | None) -> Lifetime:
-        """Return the segment's new `Lifetime`; if newly listed, assume it was never opened."""
+        """Return the target's `Lifetime` once the control plane lists it as `segment`, or drops it.
+
+        For a newly listed segment, this also assumes that it was never opened before.
+        """
         if segment is None:
             return replace(self.old, is_listed=False)
         start, edge, replicas, moves, size, sealed_at = entry_of(segment)
@@ -203,7 +203,7 @@ def apply_and_claim(
 
 
 def registration_lands(scene: Scene) -> None:
-    """Prove the step in which a `register_segment` lands, with any id, start and brokers."""
+    """Prove the step in which the control plane receives any `register_segment`."""
     log, replicas = RaftLog(scene), scene.brokers("command.replica")
     command = RegisterSegment(RANGE, log.target, replicas, any_integer("command.start"))
     apply_and_claim(scene, log, command)

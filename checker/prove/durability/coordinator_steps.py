@@ -88,13 +88,13 @@ def claim_valid_plan(
 
 
 def _any_heads(scene: Scene) -> tuple[Metadata, list[Listed]]:
-    """Return arbitrary metadata of two ranges, and its heads; `RANGE`'s segments share replicas."""
+    """Return arbitrary valid metadata of two ranges, and the active segments that it lists."""
     listed = scene.entries("view", "replica") + scene.neighbours(0, has_head=True)
     return scene.metadata_with(listed), [each for each in listed if each[1].length is None]
 
 
 def _any_health_beliefs(scene: Scene, metadata: Metadata) -> tuple[Any, Any]:
-    """Return an arbitrary set of live brokers, and one of failed copies of the head of `RANGE`."""
+    """Return any brokers believed alive, and any copies of `RANGE`'s head believed failed."""
     brokers = tuple(each for it in metadata.segments.values() for each in it.replica_set)
 
     def failed() -> Iterator[tuple[SegmentId, Broker]]:
@@ -169,7 +169,7 @@ def orphaned_fence_is_sealed(scene: Scene) -> None:
 
 
 def overruns_are_found(scene: Scene) -> None:
-    """Prove the step in which a coordinator orders cuts, from any ends that brokers report."""
+    """Prove that a coordinator orders cuts only at sealed ends, whatever ends brokers report."""
     metadata, (broker,) = _any_heads(scene)[0], scene.brokers("broker", 1)
     ends = [(each, broker, any_integer(f"end of {each.seq}")) for each in metadata.segments]
     for each in scene.rules.sealed_overrun(metadata, ends):
@@ -186,7 +186,7 @@ def healing_begins(scene: Scene) -> None:
 
 
 def _any_sealed(scene: Scene) -> Listed:
-    """Return a sealed segment as some view has listed it."""
+    """Return the id and the entry of an arbitrary sealed segment, as a valid view lists it."""
     seen = scene.segment("seen", RANGE, "replica", is_active=False)
     return scene.assume_listed(scene.segment_id("segment"), seen)
 
@@ -211,7 +211,7 @@ def healing_copy_is_sent(scene: Scene) -> None:
 
 
 def new_replica_is_named(scene: Scene) -> None:
-    """Prove the step in which healing plans its move on a later view, with or without a copy."""
+    """Prove the step in which healing plans the command that replaces a replica by a spare."""
     rules, (segment_id, seen) = scene.rules, _any_sealed(scene)
     dead, moves = scene.pick("replaced is", *seen.replica_set), entry_of(seen).moves
     work = calling.begin_healing(segment_id, seen, dead, scene.spares("replica")[-1])

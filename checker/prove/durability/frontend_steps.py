@@ -110,7 +110,7 @@ class AnyFrontend:
         )
 
     def _lazy_optional_entry(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
-        """Return a map that, when first read, is empty or has `make()` for the single range."""
+        """Return a map that chooses on first read to be empty, or to map `RANGE` to `make()`."""
         return lazy_map(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
 
     def head(self, name: str = "head") -> Head:
@@ -167,7 +167,7 @@ class AnyFrontend:
             )
 
     def claim_horizon(self, after: Frontend, learned: Learned | None) -> None:
-        """Record the proof goal that a call changes view and durable offset by an abstract step."""
+        """Record the proof goal that a call moves the horizon only as the abstract log allows."""
         old, new = (
             Horizon(newest_in(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
         )
@@ -303,10 +303,7 @@ def batch_is_answered(scene: Scene) -> None:
 
 
 def rolls_are_requested(scene: Scene) -> None:
-    """Prove the step in which a frontend requests rolls of the segments that are too old.
-
-    Their age is judged by an arbitrary view and an arbitrary clock.
-    """
+    """Prove the step in which a frontend requests rolls by age, from any view and any clock."""
     caller, listed = AnyFrontend(scene), vnodes.merged(scene.view("swept"))
     old = coordinating.age_rolls(listed, {TOPIC: any_integer("max_age")}, any_integer("now"))
     caller.claim_invariant(scene.rules.request_rolls(caller.front, old))
@@ -325,10 +322,7 @@ def fences_are_sent(scene: Scene) -> None:
 
 
 def head_is_closed_by_hand(scene: Scene) -> None:
-    """Prove the step in which an operator gets the `Roll` to fence a frontend's head.
-
-    An operator does that before a split, for example.
-    """
+    """Prove the step in which an operator gets the `Roll` to fence a head, as before a split."""
     if (roll := scene.rules.active_roll(AnyFrontend(scene).front, RANGE)) is not None:
         scene.claim_roll(roll)
 

@@ -24,6 +24,7 @@ def unknowns_in(texts: Iterable[str]) -> list[str]:
 
 
 def _smt_script(formulas: Collection[str]) -> str:
+    """Return an SMT-LIB script that declares the unknowns of some formulas, and asserts each."""
     constants = (f"(declare-fun {name} () Int)" for name in unknowns_in(formulas))
     used = sorted({each for text in formulas for each in re.findall(r"\((\w+)/(\d) ", text)})
     functions = (
@@ -50,7 +51,10 @@ class ClaimSolver:
         self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
 
     def counterexample(self, facts: dict[str, None], claims: Iterable[Formula]) -> Valuation | None:
-        """Return values that meet all `facts` but break a claim, or None. Raises UndecidedError."""
+        """Return values that satisfy all `facts` but break one of `claims`, or None if none exist.
+
+        Raises UndecidedError if the solver gives up.
+        """
         left = [
             claim
             for claim in dict.fromkeys(claims)

@@ -419,6 +419,7 @@ def _is_among(broker: int, brokers: Brokers) -> Formula:
 
 
 def _is_majority(formulas: list[Formula]) -> Formula:
+    """Return the formula that more than half of `formulas` hold."""
     return any_of(*(all_of(*some) for some in combinations(formulas, len(formulas) // 2 + 1)))
 
 
@@ -444,7 +445,7 @@ def _holds(it: Lifetime, broker: int, end: int) -> Formula:
 
 
 def _has_the_seal(it: Lifetime, entry: ListEntry) -> Formula:
-    """Return whether a sealed entry has the true edge, seal time and size (or 0 if expired)."""
+    """Return the formula that a sealed entry agrees with the segment's actual seal."""
     assert entry.edge is not None, "the entry is sealed"
     has_size = any_of(equal(entry.size, it.size), all_of(it.is_expired, equal(entry.size, 0)))
     return all_of(equal(entry.edge, it.edge), equal(entry.sealed_at, it.sealed_at), has_size)

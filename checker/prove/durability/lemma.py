@@ -73,9 +73,9 @@ class _AnyCounter(LazyMap[RangeId, int]):
     """
 
     def get(self, key: RangeId, default: int | None = None) -> int | None:
-        """Return a range's entry. With a default, any integer may be the result.
+        """Return a range's entry. For the proof's range with a default, return any integer.
 
-        That holds only for the proof's single range, and saves an execution path.
+        That covers both a present and a missing entry in one execution path.
         """
         is_any = default is not None and key == self.key
         return any_integer(self.name) if is_any else super().get(key, default)
@@ -98,10 +98,7 @@ class MaybeForgotten(LazyMap[RangeId, Any]):
 
 
 def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
-    """Return an arbitrary value for a frontend's field that the invariant does not constrain.
-
-    The value is chosen when it is first read.
-    """
+    """Return an arbitrary lazy value for a frontend's field that the invariant leaves free."""
     if field in {"unrecovered", "guessed"}:
         marks = LazyRanges()
         marks.name = name
@@ -123,13 +120,17 @@ def has_no_other_range(value: Iterable[RangeId]) -> bool:
 
 
 def _reference_function(name: str) -> Callable[..., Frontend]:
+    """Return the function of the reference that has a name such as `store.cut`."""
     module, _, word = name.partition(".")
     found: Callable[..., Frontend] = vars(sys.modules[f"{reference.__name__}.{module}"])[word]
     return found
 
 
 def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Claim that each of `HELPERS` changes only its listed fields; then clear all assumptions."""
+    """Record the proof goal that each of `HELPERS` changes only the fields listed for it.
+
+    This clears the scene's assumptions, so the goal must hold even without the invariant.
+    """
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", "durable", *(() if helper.reads_view else ("view",)))
@@ -154,7 +155,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
 
 
 def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `HelperSpec`
-    """Return the frontend with any change that `helper` allows; claim its arguments are valid."""
+    """Return `front` with any change that `helper` allows, and claim that `given` is valid."""
     made = active_draw().made
     scene = cast("Scene", made["scene"])
     made["calls"] = call = cast("int", made.get("calls", 0)) + 1
@@ -199,7 +200,7 @@ def failover_stubs() -> dict[str, object]:
 def _seal_summary(
     head: Segment, heard: Collection[FenceAnswer], now: int, plan: tuple[Any, Any]
 ) -> Iterator[Claim]:
-    """Yield the formulas that a plan seals at a highest answer, and only reorders the replicas."""
+    """Yield the claims that a failover seals at the highest end heard, and keeps all replicas."""
     seal, move = plan
     edge, part = head.start_offset + seal.length, invariant.a_seal_has_the_true_size_and_time
     found = edge, seal.byte_size, seal.sealed_at
@@ -212,7 +213,7 @@ def _seal_summary(
 
 
 def claim_seal_summary(scene: Scene) -> None:
-    """Claim the summary of `seal_at_highest` for any head, and answers in its replicas' order."""
+    """Record the proof goal that the plans of `seal_at_highest` satisfy `_seal_summary`."""
     segment_id, head = scene.segment_id("head"), scene.segment("head", RANGE, is_active=True)
     heard = [*map(any_answer, AnySubset(scene, "heard is", head.replica_set))]
     scene.has_effect, now = False, any_integer("now")
@@ -233,7 +234,10 @@ def any_answer(broker: Broker) -> FenceAnswer:
 def _seal_stub(
     segment_id: SegmentId, head: Segment, heard: Collection[FenceAnswer], now: Millis
 ) -> tuple[Command, Command]:
-    """Return any plan that the summary allows; run the function where that is not proved."""
+    """Stand in for `seal_at_highest`: return any plan that satisfies `_seal_summary`.
+
+    For arguments that `claim_seal_summary` does not cover, call the real function.
+    """
     made = active_draw().made
     scene, brokers = cast("Scene", made["scene"]), [each.broker for each in heard]
     is_in_order = brokers == [each for each in head.replica_set if each in brokers]

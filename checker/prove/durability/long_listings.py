@@ -51,7 +51,7 @@ def _long_log() -> tuple[View, list[SegmentId]]:
 
 
 def commands_land(scene: Scene) -> None:
-    """Check that commands about the first and the last of many segments are abstract steps."""
+    """Check that commands on a range of many segments change it as the abstract log allows."""
     view, own = _long_log()
     first, new = own[0].range_id, _segment_id(RANGES, SEGMENTS)
     tried: tuple[commands.Command, ...] = (
@@ -79,7 +79,7 @@ def removals_are_chosen(scene: Scene) -> None:
 
 
 def ranges_are_kept_apart(scene: Scene) -> None:
-    """Check that a frontend with a head in many ranges keeps its heads, and each range's mark."""
+    """Check that a frontend with many ranges does not mix up their heads or durable offsets."""
     (view, _), rules = _long_log(), scene.rules
     ids = [_segment_id(seq) for seq in range(RANGES)]
     heads: Map[RangeId, Head] = Map(
@@ -100,7 +100,7 @@ def ranges_are_kept_apart(scene: Scene) -> None:
 
 
 def replicas_are_counted(scene: Scene) -> None:
-    """Check for up to 100 replicas that a quorum is a majority, and meets a failover's fences."""
+    """Check that a quorum is a majority, and overlaps any set of replicas that failover fences."""
     brokers: Any = tuple(f"b{n}" for n in range(100))
     for count in range(1, len(brokers) + 1):
         replicas, sizes = brokers[:count], range(count + 1)

@@ -116,7 +116,7 @@ class _StepResults:
     """Whether the step is enabled in some state that satisfies the invariant."""
 
     def check_path(self, name: str, path: CodePath[tuple[Scene, Exception | None]]) -> None:
-        """Check the invariant on one execution path; record a counterexample, or why undecided."""
+        """Check the proof goals of one execution path, and add the outcome to these results."""
         scene, error = path.outcome
         facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
@@ -143,7 +143,10 @@ class _StepResults:
     def _record_counterexamples(
         self, label: str, path: CodePath[Any], facts: dict[str, None]
     ) -> None:
-        """Record a counterexample for each condition that a path newly breaks; extend `facts`."""
+        """Record a counterexample for each condition that this path is the first to break.
+
+        This also adds the invariants of all the path's segments to `facts`.
+        """
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
         for it in (lifetime_of(each, scene.replicas) for each in scene.named.values()):
@@ -157,9 +160,9 @@ class _StepResults:
 
 
 def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
-    """Run a proof step; return `scene` and its exception, if any. Unexpected types propagate.
+    """Run a proof step, and return `scene` with the error that the step raised, or None.
 
-    An exception fails the proof only if some valid state takes the path that raises it.
+    An error fails the proof only if a valid state takes its path. Unexpected types propagate.
     """
     try:
         step(scene)

@@ -88,7 +88,7 @@ def _any_reader(
 
 
 def _claim_read(scene: Scene, front: Frontend, call: str, *asked: object, has_record: bool) -> None:
-    """Make a read call; claim that it asks stores only for servable records and invents none.
+    """Make the read `call`, and claim that it asks only for servable records and invents none.
 
     The first store that it asks answers with one record if `has_record`, and all others with `eof`.
     """

@@ -88,7 +88,7 @@ COPY_KINDS = ("open", "healed", "fenced")
 
 
 def lifetime_of(segment_id: SegmentId, replicas: int) -> Lifetime:
-    """Return the symbolic `Lifetime`, before the step, of a segment with so many replicas."""
+    """Return a segment's symbolic `Lifetime` before the step. `replicas` is its replica count."""
     at = segment_id.range_id.seq, segment_id.seq
 
     def copy_at(broker: int) -> BrokerCopy:
@@ -123,7 +123,7 @@ def view_with(segments: Iterable[Listed], ranges: Mapping[RangeId, Range] | None
 
 
 def newest_in(view: View) -> int:
-    """Return the highest segment id in a view of one range; for a lazy view, a symbolic one."""
+    """Return the highest segment number in a view of one range, or an unknown if it is lazy."""
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return unknown(f"{held.name}.newest")
@@ -148,7 +148,10 @@ def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
 
 @lru_cache(maxsize=1 << 12)
 def _condition_formula(part: Part, spelled: object) -> Formula:
-    """Return the formula of the condition `part`; `spelled` is (id, replicas, *args), hashable."""
+    """Return the formula that the condition `part` holds for a segment.
+
+    `spelled` is `_to_hashable` of the segment's id, its replica count and the other arguments.
+    """
     segment_id, replicas, *given = _from_hashable(spelled)
     return part(lifetime_of(segment_id, replicas), *given)
 
@@ -246,7 +249,10 @@ class Scene:
         return it
 
     def segment(self, name: str, range_id: RangeId, on: str = "", *, is_active: bool) -> Segment:
-        """Return a symbolic segment: on new symbolic brokers, or on `spares(on)` if `on` is set."""
+        """Return a segment with unknown offsets, times and replicas.
+
+        Segments that are given the same non-empty name `on` share their replicas.
+        """
         replicas = self.brokers(f"{name}.replica") if not on else self.spares(on)[: self.replicas]
         start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
         if is_active:
@@ -259,11 +265,11 @@ class Scene:
         )
 
     def spares(self, name: str) -> tuple[Broker, ...]:
-        """Return a replica set and two more brokers, all different."""
+        """Return distinct symbolic brokers: a full replica set, followed by two spares."""
         return self.brokers(name, self.replicas + 2)
 
     def entries(self, name: str, on: str = "") -> list[Listed]:
-        """Return a symbolic list of segments of `RANGE`, by id; only the last may be active."""
+        """Return up to `self.segments` symbolic segments of `RANGE`. The last may be active."""
         count = self.pick(f"{name} lists", *range(self.segments + 1))
         has_head = count > 0 and self.may(f"{name} has an active segment")
         found = self.listing(name, RANGE, count - has_head, on, has_head=has_head)
@@ -274,7 +280,7 @@ class Scene:
     def listing(
         self, name: str, range_id: RangeId, sealed: int, on: str = "", *, has_head: bool
     ) -> list[Listed]:
-        """Return `sealed` sealed segments of a range, by ascending id, and a head if `has_head`."""
+        """Return `sealed` symbolic sealed segments in order, then an active one if `has_head`."""
         if range_id is not RANGE:
             self.draw.assume(lambda: range_id.seq != RANGE.seq)
         found: list[Listed] = []
@@ -287,12 +293,12 @@ class Scene:
         return found
 
     def neighbours(self, sealed: int, *, has_head: bool) -> list[Listed]:
-        """Choose freely: `OTHER` lists nothing, or `sealed` segments plus a head if `has_head`."""
+        """Return a `listing` of the range `OTHER` on one execution path, and [] on another."""
         has_any = self.may("another range lists segments")
         return self.listing("other", OTHER, sealed * has_any, has_head=has_head and has_any)
 
     def metadata_with(self, listed: Iterable[Listed]) -> Metadata:
-        """Assume the `listed` segments valid; return metadata with them and two active ranges."""
+        """Assume that `listed` is valid, and return metadata that lists it in two ranges."""
         valid = [self.assume_listed(*each) for each in listed]
         return metadata_of(view_with(valid, {RANGE: WHOLE, OTHER: WHOLE}), TOPIC)
 
@@ -429,11 +435,7 @@ class Scene:
 
     @property
     def counts_moves(self) -> bool:
-        """Whether the repair `expected-replicas` is on.
-
-        With it, a command that changes a segment's replicas says which replica set it expects to
-        replace.
-        """
+        """Whether a move must name the replicas it replaces (the repair `expected-replicas`)."""
         return "expected-replicas" in self.rules.repairs
 
     # Copies
@@ -444,15 +446,15 @@ class Scene:
         return self.rules.confirmed_end is not None
 
     def copy(self, segment_id: SegmentId, broker: Broker, name: str, kinds: int = 3) -> Log | None:
-        """Return None, or a broker's arbitrary copy of a segment from `COPY_KINDS[:kinds]`.
+        """Return an arbitrary valid copy of a segment at a broker, or None if the broker has none.
 
-        Two kinds are enough for a function that cannot tell a healed copy from a fenced one.
+        Pass `kinds=2` to save a path if the code cannot tell a healed copy from a fenced one.
         """
         found = self.lazy_copy(segment_id, broker, name, kinds)
         return found.chosen if found else None
 
     def lazy_copy(self, segment_id: SegmentId, at: Broker, name: str, kinds: int) -> LazyLog | None:
-        """Return what `copy` does, but choose the kind of a stored copy only when it matters."""
+        """Like `copy`, but put off choosing whether the log is open, healed or fenced."""
         held = self.assume_valid(segment_id, (at,)).copy_at(broker_number(at))
         if not self.may(f"{name} is stored"):
             self.assumed += [equal(held.move, 0), negation(held.is_stored)]
@@ -462,7 +464,7 @@ class Scene:
         return LazyLog(log, lambda: self._with_any_latch(log, held, name, kinds))
 
     def _with_any_latch(self, log: Log, held: BrokerCopy, name: str, kinds: int) -> Log:
-        """Return an open log as any of `COPY_KINDS[:kinds]`, and assume that `held` is the same."""
+        """Return `log` as an open, healed or fenced copy, and assume that `held` describes it."""
         kind = self.pick(name, *COPY_KINDS[:kinds])
         is_healed = kind == "healed" and self.rules.with_move is not None
         self.assumed += [is_healed or equal(held.move, 0), iff(held.is_fenced, kind != "open")]
@@ -485,8 +487,7 @@ class Scene:
     def with_copies(self, it: Lifetime, logs: Mapping[Broker, Log | None]) -> Lifetime:
         """Return a segment's `Lifetime` with the copies of some brokers replaced by `logs`.
 
-        It also records the proof goal that each new copy has the form that the proof assumes of
-        copies.
+        It also records the proof goal that each new copy is well formed.
         """
         changed = []
         for broker, log in logs.items():
@@ -520,11 +521,10 @@ class Scene:
     # Changes
 
     def claim_change(self, old: Lifetime, new: Lifetime) -> None:
-        """Assume the invariant of a segment as `old`; add the goal that it holds as `new`.
+        """Record the proof goal that changing a segment from `old` to `new` keeps the invariant.
 
         That covers the segment itself, and every frontend and message that refers to it. There may
         be any number of those, so one of each kind with arbitrary values represents them all.
-
         """
         brokers = tuple(unknown(f"other.broker.{place}") for place in range(self.replicas))
         known = brokers[0], old.first_replicas[0], new.first_replicas[0]
@@ -534,7 +534,7 @@ class Scene:
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
     def _referrer_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
-        """Yield each invariant about a frontend or message in a tuple with symbolic arguments."""
+        """Yield (invariant, *arguments) for each way a frontend or message refers to a segment."""
         names = "start", "end", "moves", "size", "sealed_at"
         start, end, moves, *seal = (unknown(f"other.{each}") for each in names)
         for edge in (None, end):
@@ -603,7 +603,7 @@ def precondition_of(
 
 @lru_cache(maxsize=1 << 8)
 def _valid_lifetime(spelled: object) -> tuple[Lifetime, tuple[Formula, ...]]:
-    """Return a segment's `Lifetime` and invariant, for a hashable (id, replicas, *brokers)."""
+    """Return a segment's `Lifetime` and its invariant's formulas, for `Scene.assume_valid`."""
     segment_id, replicas, *brokers = _from_hashable(spelled)
     it = lifetime_of(segment_id, replicas)
     facts = invariant.segment_facts(it, (it.first_replicas[0], *brokers))

@@ -84,7 +84,7 @@ class LazyLog:
 
     @cached_property
     def chosen(self) -> Log:
-        """The log with its latch, if it has one."""
+        """The complete log. The first access chooses whether it is open, healed or fenced."""
         log = self._finish()
         assert log.end == self.end, "the end of a log does not depend on its latch"
         return log
@@ -284,6 +284,7 @@ def _slice_run(run: RecordRun, low: int, high: int) -> RecordRun:
 
 
 def _tuple_or_run_list(values: Iterable[object] = ()) -> object:
+    """Act like `tuple`, but collect `RecordRun` values into a `RunList`."""
     found = tuple(values)
     return RunList(*runs_of(found)) if found and isinstance(found[0], RecordRun) else found
 

@@ -179,7 +179,7 @@ def _segment_expires(world: World, old: Past, new: Entry) -> Taken:
 
 
 def _request_covers(world: World, old: Past, _: Entry) -> Taken:
-    """Return the condition and result of the step in which a request to delete covers a segment."""
+    """Return the condition under which a removal may be requested, and the world after that."""
     return old.is_opened, _with_segment(world, old._replace(is_covered=True))
 
 
@@ -228,7 +228,7 @@ def _ranges_are_reshaped(parents: int, world: World, *_: object) -> Taken:
 
 
 def _skip_range_ids(world: World, *_: object) -> Taken:
-    """Return the step in which the next range id may advance without a new range."""
+    """Return the condition under which unused range ids are skipped, and the world after that."""
     after = world._replace(next_range=unknown("new.next_range"))
     return ascending(world.next_range, after.next_range), after
 
@@ -318,6 +318,7 @@ def _for_all(world: World, kinds: list[type], holds: Callable[..., Formula]) -> 
 
 
 def _listing(world: World) -> Listing:
+    """Return the segments and ranges of `world` in the form that `abstract_log` takes."""
     def for_all_entries(holds: Callable[[Entry], Formula]) -> Formula:
         return _for_all(world, [Past], lambda it: holds(it.entry))
 
@@ -343,6 +344,7 @@ def _any_entry(prefix: str, *names: int) -> Entry:
 
 
 def _any_segment(*names: int) -> Past:
+    """Return the symbolic `Past` of the segment with this range number and segment number."""
     flags = {each: flag_of(each, *names) for each in ("is_opened", "is_covered", "is_discarded")}
     return Past(
         _any_entry("", *names),
@@ -353,6 +355,7 @@ def _any_segment(*names: int) -> Past:
 
 
 def _any_block(prefix: str, seq: int) -> Block:
+    """Return the symbolic range numbered `seq`. The names of its unknowns begin with `prefix`."""
     is_made, is_retired = (flag_of(prefix + each, seq) for each in ("is_made", "is_retired"))
     low, high = (integer_of(prefix + each, seq) for each in ("low", "high"))
     return Block(

@@ -31,8 +31,7 @@ These fixes belong in code that the helper only imitates, such as `BrokerServer`
 def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     """Return the text of each generated ExUnit file, by file name.
 
-    `runs` holds the shortest run of each finding for which `today.toml` names a test (its
-    `promise`).
+    `runs` holds the shortest run of each finding that has a `promise` in `today.toml`.
     """
     found = {
         f"{hole.name.replace('-', '_')}_test.exs": _test_file_text(hole, tested)
