@@ -499,6 +499,7 @@ def _view_with_segments(sources: Sequence[AnyRange], view: View) -> View:
 
 def _lazy_range_text(source: AnyRange) -> Callable[[], str]:
     """Return a function that describes a range's segments, for a counterexample."""
+
     def describe_segments() -> str:
         return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 

@@ -399,10 +399,7 @@ def symbolic_len(some: object) -> int:
 
 @lru_cache(1)
 def _modules_to_patch(modules: tuple[str, ...]) -> list[str]:
-    """Return the names of the modules in which symbolic execution patches `len` and caches.
-
-    The result is cached, because thousands of modules are loaded and the patching is done often.
-    """
+    """Return the names of the modules in which symbolic execution patches `len` and caches."""
     return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
 
 

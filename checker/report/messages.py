@@ -331,7 +331,7 @@ class _MessageLog:
         self.messages += _request_messages(event)
         if event.call in READS and not (event.effects or error_of(reply)):
             stop = "asks no broker" if reply is event.reply else "reads no further"
-            counters = (_counter(event.before, each) for each in _source_ranges(event))
+            counters = (_counter_text(event.before, each) for each in _source_ranges(event))
             self.messages.append(_note(front, f"{stop}; its counters: {', '.join(counters)}"))
         said = _brief(reply)
         if isinstance(reply, Page):
@@ -471,7 +471,7 @@ def _source_ranges(event: Event) -> tuple[RangeId, ...]:
     return (*(block.parents if block else ()), event.args["range"])
 
 
-def _counter(front: Frontend, range_id: RangeId) -> str:
+def _counter_text(front: Frontend, range_id: RangeId) -> str:
     """Format a frontend's next offset in a range, with its horizon if that is lower."""
     counter = front.offsets.get(range_id, 0)
     limit = horizon(front, range_id) if range_id in front.durable else counter

@@ -86,17 +86,17 @@ def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]
             edited = {each.name for each in edits if each.path == path}
             for name, old in _stripped_definitions(_git("show", f"HEAD:./{path}")).items():
                 if name.isidentifier() and not hasattr(module, name):
-                    setattr(module, name, _evaluate(old.node, module)[name])
+                    setattr(module, name, _run_definition(old.node, module)[name])
                     undo.callback(delattr, module, name)
                 elif name in edited and isinstance(old.node, ast.FunctionDef):
                     old.node.decorator_list = []
-                    function = _evaluate(old.node, module)[old.node.name]
+                    function = _run_definition(old.node, module)[old.node.name]
                     _exchange_code(attrgetter(name)(module), function, undo)
                     names[function.__code__] = name
         yield names
 
 
-def _evaluate(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
+def _run_definition(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
     """Run a definition with the globals of a module, and return the names that it binds."""
     bound: dict[str, Any] = {}
     code = compile(ast.fix_missing_locations(ast.Module([node], [])), module.__name__, "exec")

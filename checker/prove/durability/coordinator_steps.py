@@ -140,7 +140,10 @@ def failover_is_decided(scene: Scene) -> None:
     for segment_id, head in heads:
         brokers = head.replica_set[len(head.replica_set) // 2 :]
         if segment_id.range_id is RANGE:
-            brokers = (*AnySubset(scene, "heard is", head.replica_set), scene.spares("replica")[-1])
+            brokers = (
+                *AnySubset(scene, "heard is", head.replica_set),
+                scene.broker_pool("replica")[-1],
+            )
         answers[segment_id] = found = [*map(lemma.any_answer, brokers)] * 2
         for each in found:
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
@@ -179,13 +182,14 @@ def overruns_are_found(scene: Scene) -> None:
 
 def healing_begins(scene: Scene) -> None:
     """Prove the step in which a coordinator chooses a replica to replace, and a spare broker."""
-    metadata, live = _any_heads(scene)[0], AnySubset(scene, "alive is", scene.spares("replica"))
+    metadata = _any_heads(scene)[0]
+    live = AnySubset(scene, "alive is", scene.broker_pool("replica"))
     for each, dead, spare in coordinating.healing_candidates(metadata, cast("Any", live)):
         it = metadata.segments[each]
         scene.require(it.length is not None, dead in it.replica_set, spare not in it.replica_set)
 
 
-def _any_sealed(scene: Scene) -> Listed:
+def _any_sealed_segment(scene: Scene) -> Listed:
     """Return the id and the entry of an arbitrary sealed segment, as a valid view lists it."""
     seen = scene.segment("seen", RANGE, "replica", is_active=False)
     return scene.assume_listed(scene.segment_id("segment"), seen)
@@ -193,7 +197,7 @@ def _any_sealed(scene: Scene) -> Listed:
 
 def healing_copy_is_sent(scene: Scene) -> None:
     """Prove the step in which healing takes a copy from one of the replicas that answer."""
-    (segment_id, seen), (dead, spare) = _any_sealed(scene), scene.brokers("moved", 2)
+    (segment_id, seen), (dead, spare) = _any_sealed_segment(scene), scene.brokers("moved", 2)
     work = calling.begin_healing(segment_id, seen, dead, spare)
     heard = AnySubset(scene, "heard is", seen.replica_set)
     answers: Any = {
@@ -212,9 +216,9 @@ def healing_copy_is_sent(scene: Scene) -> None:
 
 def new_replica_is_named(scene: Scene) -> None:
     """Prove the step in which healing plans the command that replaces a replica by a spare."""
-    rules, (segment_id, seen) = scene.rules, _any_sealed(scene)
+    rules, (segment_id, seen) = scene.rules, _any_sealed_segment(scene)
     dead, moves = scene.pick("replaced is", *seen.replica_set), entry_of(seen).moves
-    work = calling.begin_healing(segment_id, seen, dead, scene.spares("replica")[-1])
+    work = calling.begin_healing(segment_id, seen, dead, scene.broker_pool("replica")[-1])
     if whole := tuple(AnySubset(scene, "whole is", seen.replica_set)):
         work = calling.after_copying(work, whole)
         part = invariant.a_spare_keeps_its_copy_until_its_move

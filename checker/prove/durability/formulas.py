@@ -36,14 +36,14 @@ def integer_if(condition: Formula, then: int, otherwise: int) -> int:
     return smt_integer(f"(ite {condition} {smt_term(then)} {smt_term(otherwise)})")
 
 
-def flag_of(name: str, *given: int) -> str:
+def smt_call(name: str, *given: int) -> str:
     """Return the SMT-LIB term that applies the unknown predicate or function `name` to integers."""
     return f"({name}/{len(given)} {' '.join(map(smt_term, given))})"
 
 
 def integer_of(name: str, *given: int) -> int:
     """Return the value of the unknown integer function `name` for the arguments `given`."""
-    return smt_integer(flag_of(name, *given))
+    return smt_integer(smt_call(name, *given))
 
 
 def either(condition: Formula, then: Any, otherwise: Any) -> Any:  # noqa: ANN401 - see below

@@ -30,7 +30,7 @@ from malachi_model.checker.prove.durability.scenes import (
     Scene,
     Step,
     any_integer,
-    newest_in,
+    newest_seq,
     view_with,
 )
 from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
@@ -125,7 +125,7 @@ class AnyFrontend:
 
     def assume_reached(self, segment_id: SegmentId) -> None:
         """Assume that the frontend's view lists this segment or a later one."""
-        self.scene.assumed.append(ascending(segment_id.seq, newest_in(self.front.view)))
+        self.scene.assumed.append(ascending(segment_id.seq, newest_seq(self.front.view)))
 
     def _any_pending_roll(self) -> Roll:
         def sent_at(_draw: object) -> Any:  # noqa: ANN401 - a time or None
@@ -153,9 +153,9 @@ class AnyFrontend:
         if not scene.may(f"{name} leaves the view as it is"):
             came = replace(FIRST_VIEW, vnodes=cast("Any", _LazyReplyView(scene, name, held)))
         # The log lists the newest segment that was ever opened, and the reply brings that.
-        scene.assumed.append(ascending(newest_in(self.front.view), newest_in(came)))
+        scene.assumed.append(ascending(newest_seq(self.front.view), newest_seq(came)))
         if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
-            scene.assumed.append(ascending(command.segment_id.seq, newest_in(came)))
+            scene.assumed.append(ascending(command.segment_id.seq, newest_seq(came)))
         return came, reply
 
     def claim_seals_have(self, size: int, sealed_at: int) -> None:
@@ -169,7 +169,7 @@ class AnyFrontend:
     def claim_horizon(self, after: Frontend, learned: Learned | None) -> None:
         """Record the proof goal that a call moves the horizon only as the abstract log allows."""
         old, new = (
-            Horizon(newest_in(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
+            Horizon(newest_seq(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
         )
         segment_id, end = learned or (SegmentId(RANGE, any_integer("none.seq")), 0)
         is_step = abstract_log.moves_horizon(old, new, segment_id.seq, ascending(new.mark, end))
@@ -183,7 +183,7 @@ class AnyFrontend:
         `is_read` says that the call may replace the view without a note in the journal.
         """
         scene, before = self.scene, self.front
-        newest = newest_in(after.view)
+        newest = newest_seq(after.view)
         changed = {}
         for each in (it for it in fields(Frontend) if it.name not in UNREAD):
             new = getattr(after, each.name)
@@ -199,8 +199,8 @@ class AnyFrontend:
             scene.require(lemma.has_no_other_range(changed.get(name, ())))
         if "view" in changed:
             scene.claim_view(after.view)
-            scene.conclude(invariant.a_view_never_goes_back, newest_in(before.view), newest)
-            scene.require(is_read or bool(after.journal) or equal(newest_in(before.view), newest))
+            scene.conclude(invariant.a_view_never_goes_back, newest_seq(before.view), newest)
+            scene.require(is_read or bool(after.journal) or equal(newest_seq(before.view), newest))
         if "durable" in changed:
             self.claim_horizon(after, learned)
         for head in changed.get("heads", {}).values():
@@ -236,7 +236,7 @@ def reply_brings_a_view(scene: Scene) -> None:
         scene.assume(promise[0], command.segment_id, *promise[1:])
     log = scene.lazy_view("log")
     came = scene.rules.bring(log, held, command, reply)
-    scene.conclude(invariant.a_view_never_goes_back, newest_in(log), newest_in(came))
+    scene.conclude(invariant.a_view_never_goes_back, newest_seq(log), newest_seq(came))
     if came is not held:
         scene.require(came != held)
         scene.claim_view(came)
@@ -253,7 +253,9 @@ def produce_is_planned(scene: Scene) -> None:
     if isinstance(reply, Planned):
         scene.require(len(reply.dispatches) == 1)
         scene.claim_dispatch(sent := reply.dispatches[0], batch)
-        scene.conclude(invariant.a_view_never_goes_back, sent.segment_id.seq, newest_in(after.view))
+        scene.conclude(
+            invariant.a_view_never_goes_back, sent.segment_id.seq, newest_seq(after.view)
+        )
 
 
 def produce_waits(scene: Scene) -> None:
@@ -429,7 +431,7 @@ def read_is_installed(scene: Scene) -> None:
     read = PendingRead(view, frozenset({DEFAULT_VNODE}), since)
     if scene.may("the vnode answers"):
         read = PendingRead(scene.view("read"), since=since)
-        is_newer = ascending(newest_in(caller.front.view), newest_in(read.view))
+        is_newer = ascending(newest_seq(caller.front.view), newest_seq(read.view))
         scene.assumed.append(bool(since) or is_newer)
     after = scene.rules.install(replace(caller.front, journal=journal), read)
     caller.claim_invariant(after, is_read=True)
@@ -455,10 +457,7 @@ def frontend_restarts(scene: Scene) -> None:
 
 
 def helper_is_called(scene: Scene) -> None:
-    """Prove that the reference's helper functions do only what the other steps assume of them.
-
-    The module `lemma` lists these helpers, and what each may change.
-    """
+    """Prove that the functions in `lemma.HELPERS` do only what the other steps assume of them."""
     caller = AnyFrontend(scene)
     lemma.claim_helper_changes(scene, caller.front, partial(caller.head, "given"))
 

@@ -100,7 +100,7 @@ Claim = tuple[Part, Formula]
 
 def committed_records_stay_on_a_majority(it: Lifetime, end: int) -> Formula:
     """[ROL-32] Committed records stay on a majority of listed replicas until removal is allowed."""
-    holders = _is_majority([_holds(it, each, end) for each in it.replicas])
+    holders = _is_majority([_stores(it, each, end) for each in it.replicas])
     is_due = all_of(is_committed(it, end), negation(it.is_covered))
     return implies(is_due, it.is_listed, holders)
 
@@ -112,7 +112,7 @@ def committed_records_lie_below_the_edge(it: Lifetime, end: int) -> Formula:
 
 def a_sealed_segment_has_a_whole_copy(it: Lifetime) -> Formula:
     """[HEA-30] Unless it may be deleted, a sealed segment is whole on some listed replica."""
-    is_held = any_of(*(_holds(it, each, it.edge) for each in it.replicas))
+    is_held = any_of(*(_stores(it, each, it.edge) for each in it.replicas))
     return implies(all_of(it.is_sealed, negation(it.is_covered)), is_held)
 
 
@@ -177,9 +177,9 @@ def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
 
 def a_listed_replica_holds_its_share(it: Lifetime, broker: int) -> Formula:
     """[HEA-17] Until expiry, a replica has all sealed data, or is a first one with all it took."""
-    is_whole = all_of(it.is_sealed, _holds(it, broker, it.edge))
+    is_whole = all_of(it.is_sealed, _stores(it, broker, it.edge))
     is_intact = all_of(
-        _is_among(broker, it.first_replicas), _holds(it, broker, it.taken_by(broker))
+        _is_among(broker, it.first_replicas), _stores(it, broker, it.taken_by(broker))
     )
     return implies(
         all_of(_is_kept(it), _is_among(broker, it.replicas)), any_of(is_whole, is_intact)
@@ -296,7 +296,7 @@ def a_healing_copy_is_whole(it: Lifetime, start: int, end: int) -> Formula:
 
 def a_spare_keeps_its_copy_until_its_move(it: Lifetime, broker: int, moves: int) -> Formula:
     """[REP-23] While the segment has moved `moves` times, the copy is whole and of a later move."""
-    is_ready = all_of(_holds(it, broker, it.edge), ascending(moves + 1, it.copy_at(broker).move))
+    is_ready = all_of(_stores(it, broker, it.edge), ascending(moves + 1, it.copy_at(broker).move))
     is_current = all_of(_is_kept(it), equal(moves, it.moves))
     return all_of(it.is_sealed, ascending(moves, it.moves), implies(is_current, is_ready))
 
@@ -437,7 +437,7 @@ def _is_closed_at(it: Lifetime, edge: int) -> Formula:
     return any_of(closed[0], negation(_is_majority([*map(negation, closed)])))
 
 
-def _holds(it: Lifetime, broker: int, end: int) -> Formula:
+def _stores(it: Lifetime, broker: int, end: int) -> Formula:
     """Return the formula that a broker holds all of a segment's records below `end`."""
     copy = it.copy_at(broker)
     is_stored = all_of(copy.is_stored, equal(copy.start, it.start), ascending(end, copy.end))

@@ -30,7 +30,7 @@ def _segment_id(range_seq: Any, seq: Any = 0) -> SegmentId:  # noqa: ANN401 - se
     return SegmentId(RangeId(TOPIC, range_seq), seq)
 
 
-def _long_log() -> tuple[View, list[SegmentId]]:
+def _large_view() -> tuple[View, list[SegmentId]]:
     """Return a view of two buddy ranges with many ancestors, and the first one's segment ids.
 
     Each ancestor has one segment. Each segment is sealed, with one record of one byte.
@@ -52,7 +52,7 @@ def _long_log() -> tuple[View, list[SegmentId]]:
 
 def commands_land(scene: Scene) -> None:
     """Check that commands on a range of many segments change it as the abstract log allows."""
-    view, own = _long_log()
+    view, own = _large_view()
     first, new = own[0].range_id, _segment_id(RANGES, SEGMENTS)
     tried: tuple[commands.Command, ...] = (
         *(commands.RegisterSegment(first, new, BROKERS, at) for at in (ONE, SEGMENTS)),
@@ -68,7 +68,7 @@ def commands_land(scene: Scene) -> None:
 
 def removals_are_chosen(scene: Scene) -> None:
     """Check that retention keeps what fits, and that the sweep keeps what is listed or new."""
-    (view, own), rules = _long_log(), scene.rules
+    (view, own), rules = _large_view(), scene.rules
     metadata, part = metadata_of(view, TOPIC), invariant.retention_chooses_only_what_is_over_a_limit
     for kept in (ONE, SEGMENTS // 2):
         chosen = rules.retention_expired(metadata, RetentionPolicy(ONE, kept), ONE)
@@ -80,7 +80,7 @@ def removals_are_chosen(scene: Scene) -> None:
 
 def ranges_are_kept_apart(scene: Scene) -> None:
     """Check that a frontend with many ranges does not mix up their heads or durable offsets."""
-    (view, _), rules = _long_log(), scene.rules
+    (view, _), rules = _large_view(), scene.rules
     ids = [_segment_id(seq) for seq in range(RANGES)]
     heads: Map[RangeId, Head] = Map(
         {each.range_id: Head(each, ONE - 1, ONE, BROKERS) for each in ids}

@@ -43,7 +43,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import CommandReply, InvalidArgument
 
-_CACHE_IGNORES = ("_noting", "hash", "time")  # they measure, and decide nothing
+_CACHE_IGNORES = ("_recording_calls", "hash", "time")  # they measure, and decide nothing
 
 STEPS: Mapping[str, Step] = {
     **frontend_steps.STEPS,
@@ -86,7 +86,7 @@ def functions_of_reference() -> dict[str, FunctionType]:
 
 
 @contextmanager
-def _noting(ran: set[str]) -> Iterator[None]:
+def _recording_calls(ran: set[str]) -> Iterator[None]:
     """Within the block, record in `ran` which functions of the reference are called.
 
     Generator functions cannot be watched, so they are never recorded.
@@ -213,7 +213,7 @@ def prove_step(
         return _run_step(STEPS[name], Scene(explorer, rules, segments, replicas))
 
     with (
-        _noting(ran),
+        _recording_calls(ran),
         symbolic_lengths(),
         nullcontext() if name in long_listings.STEPS else symbolic_ids(),
         symbolic_records(),

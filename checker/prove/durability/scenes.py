@@ -15,7 +15,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.variables import TOPIC
 from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.formulas import either, flag_of, integer_of
+from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.durability.invariant import (
     NO_COPY,
     BrokerCopy,
@@ -35,7 +35,7 @@ from malachi_model.checker.prove.durability.symbols import (
     end_of,
     entry_of,
     first_offset,
-    newest_segment,
+    newest_segment_seq,
     record_run,
     runs_of,
 )
@@ -93,12 +93,12 @@ def lifetime_of(segment_id: SegmentId, replicas: int) -> Lifetime:
 
     def copy_at(broker: int) -> BrokerCopy:
         held: Any = (
-            (flag_of if name.startswith("is_") else integer_of)(f"copy_{name}", *at, broker)
+            (smt_call if name.startswith("is_") else integer_of)(f"copy_{name}", *at, broker)
             for name in BrokerCopy._fields
         )
         return BrokerCopy(*held)
 
-    found: dict[str, Any] = {name: flag_of(name, *at) for name in FLAGS}
+    found: dict[str, Any] = {name: smt_call(name, *at) for name in FLAGS}
     found |= {name: integer_of(name, *at) for name in INTEGERS}
     for name in ("first_replica", "replica"):
         found[f"{name}s"] = tuple(integer_of(name, *at, place) for place in range(replicas))
@@ -122,12 +122,12 @@ def view_with(segments: Iterable[Listed], ranges: Mapping[RangeId, Range] | None
     return replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: metadata}))
 
 
-def newest_in(view: View) -> int:
+def newest_seq(view: View) -> int:
     """Return the highest segment number in a view of one range, or an unknown if it is lazy."""
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return unknown(f"{held.name}.newest")
-    return newest_segment(metadata_of(view, TOPIC))
+    return newest_segment_seq(metadata_of(view, TOPIC))
 
 
 def _to_hashable(value: object) -> object:
@@ -253,7 +253,7 @@ class Scene:
 
         Segments that are given the same non-empty name `on` share their replicas.
         """
-        replicas = self.brokers(f"{name}.replica") if not on else self.spares(on)[: self.replicas]
+        replicas = self.broker_pool(on)[: self.replicas] if on else self.brokers(f"{name}.replica")
         start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
         if is_active:
             return Segment(range_id, replicas, start, opened_at=opened)
@@ -264,7 +264,7 @@ class Scene:
             range_id, replicas, start, State.SEALED, length, size, opened, sealed, moves
         )
 
-    def spares(self, name: str) -> tuple[Broker, ...]:
+    def broker_pool(self, name: str) -> tuple[Broker, ...]:
         """Return distinct symbolic brokers: a full replica set, followed by two spares."""
         return self.brokers(name, self.replicas + 2)
 

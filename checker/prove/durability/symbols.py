@@ -104,7 +104,7 @@ NO_SEGMENT = unknown("no segment.seq")
 """An integer below all segment ids: the newest segment of a view that lists none."""
 
 
-def newest_segment(metadata: Metadata) -> int:
+def newest_segment_seq(metadata: Metadata) -> int:
     """Return the highest segment number in one range's metadata, or `NO_SEGMENT` if it has none."""
     found = NO_SEGMENT
     for each in metadata.segments:
@@ -131,7 +131,7 @@ class AnyMetadata(Metadata):
         draw = active_draw()
         is_equal = draw.once(name, lambda _: (draw.pick("equal", (False, True)), pair))[0]
         scene: Any = draw.made["scene"]
-        scene.assumed.append(not is_equal or equal(*map(newest_segment, pair)))
+        scene.assumed.append(not is_equal or equal(*map(newest_segment_seq, pair)))
         return is_equal
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
@@ -296,10 +296,7 @@ def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:
 
 @contextmanager
 def symbolic_records() -> Iterator[None]:
-    """Within the `with` block, let `tuple` and `enumerate` work on symbolic groups of records.
-
-    Only the reference's modules `producing` and `store` are patched.
-    """
+    """Within the block, let `tuple` and `enumerate` in `producing` and `store` take a `RunList`."""
     for module in (producing, store):
         vars(module).update(tuple=_tuple_or_run_list, enumerate=_symbolic_enumerate)
     try:

@@ -13,9 +13,9 @@ from malachi_model.checker.model.invariants import abstract_log
 from malachi_model.checker.model.invariants.abstract_log import Block, Entry, Horizon, Listing
 from malachi_model.checker.prove.durability.formulas import (
     either,
-    flag_of,
     integer_if,
     integer_of,
+    smt_call,
     smt_term,
 )
 from malachi_model.checker.prove.durability.invariant import Part, a_segment_is_opened_once
@@ -163,7 +163,7 @@ def _segment_opens(world: World, old: Past, new: Entry) -> Taken:
         return integer_if(equal(range_seq, new.range_seq), new.seq, world.newest(range_seq))
 
     after = _with_segment(world, opened)._replace(newest=newest_seq)
-    return abstract_log.opens(_listing(world), old.entry, new), after
+    return abstract_log.opens(_as_listing(world), old.entry, new), after
 
 
 def _segment_grows(world: World, old: Past, new: Entry) -> Taken:
@@ -174,7 +174,7 @@ def _segment_grows(world: World, old: Past, new: Entry) -> Taken:
 def _segment_expires(world: World, old: Past, new: Entry) -> Taken:
     """Return the condition under which a segment may expire, and the world after that."""
     left = old.entry._replace(is_listed=new.is_listed, start=old.entry.end)
-    condition = abstract_log.expires(_listing(world), old.entry, new, old.is_covered)
+    condition = abstract_log.expires(_as_listing(world), old.entry, new, old.is_covered)
     return condition, _with_segment(world, old._replace(entry=left))
 
 
@@ -224,7 +224,7 @@ def _ranges_are_reshaped(parents: int, world: World, *_: object) -> Taken:
         return found
 
     after = world._replace(block=new_block, next_range=unknown("new.next_range"))
-    return abstract_log.reshapes(_listing(world), old, new, after.next_range), after
+    return abstract_log.reshapes(_as_listing(world), old, new, after.next_range), after
 
 
 def _skip_range_ids(world: World, *_: object) -> Taken:
@@ -262,7 +262,7 @@ def prove_abstract_step(step: AbstractStep, scene: Scene) -> None:
     scene.example = _take_step(step, _with_one_segment(world))[0]
     scene.assumed, after = _take_step(step, world)
     for part in PARTS:
-        scene.conclude(part, after, *_variables(after, _quantified_types(part), "any")[1])
+        scene.conclude(part, after, *_new_variables(after, _quantified_types(part), "any")[1])
     if step is _segment_opens:
         scene.conclude(a_segment_is_opened_once, world.segment(*TARGET).is_opened)
 
@@ -300,7 +300,7 @@ def _quantified_types(part: Part) -> list[type]:
     return [each for each in get_type_hints(part).values() if each in {Past, Block}]
 
 
-def _variables(world: World, kinds: list[type], name: str) -> tuple[list[int], list[Any]]:
+def _new_variables(world: World, kinds: list[type], name: str) -> tuple[list[int], list[Any]]:
     """Return new unknowns, and for each of `kinds` the segment or range that they identify."""
     numbers, found, places = list[int](), list[Any](), count()
     for kind in kinds:
@@ -312,13 +312,14 @@ def _variables(world: World, kinds: list[type], name: str) -> tuple[list[int], l
 
 def _for_all(world: World, kinds: list[type], holds: Callable[..., Formula]) -> Formula:
     """Return the formula that `holds` is true for all values of `kinds` (segments or ranges)."""
-    numbers, found = _variables(world, kinds, "each")
+    numbers, found = _new_variables(world, kinds, "each")
     bound = " ".join(f"({smt_term(each)} Int)" for each in numbers)
     return f"(forall ({bound}) {smtlib(holds(*found))})" if kinds else holds()
 
 
-def _listing(world: World) -> Listing:
+def _as_listing(world: World) -> Listing:
     """Return the segments and ranges of `world` in the form that `abstract_log` takes."""
+
     def for_all_entries(holds: Callable[[Entry], Formula]) -> Formula:
         return _for_all(world, [Past], lambda it: holds(it.entry))
 
@@ -339,13 +340,13 @@ def _with_segment(world: World, new: Past) -> World:
 
 
 def _any_entry(prefix: str, *names: int) -> Entry:
-    flags = (flag_of(prefix + each, *names) for each in ("is_listed", "is_sealed"))
+    flags = (smt_call(prefix + each, *names) for each in ("is_listed", "is_sealed"))
     return Entry(*names, *flags, *(integer_of(prefix + each, *names) for each in ("start", "end")))  # type: ignore[arg-type]
 
 
 def _any_segment(*names: int) -> Past:
     """Return the symbolic `Past` of the segment with this range number and segment number."""
-    flags = {each: flag_of(each, *names) for each in ("is_opened", "is_covered", "is_discarded")}
+    flags = {each: smt_call(each, *names) for each in ("is_opened", "is_covered", "is_discarded")}
     return Past(
         _any_entry("", *names),
         first=integer_of("first", *names),
@@ -356,10 +357,10 @@ def _any_segment(*names: int) -> Past:
 
 def _any_block(prefix: str, seq: int) -> Block:
     """Return the symbolic range numbered `seq`. The names of its unknowns begin with `prefix`."""
-    is_made, is_retired = (flag_of(prefix + each, seq) for each in ("is_made", "is_retired"))
+    is_made, is_retired = (smt_call(prefix + each, seq) for each in ("is_made", "is_retired"))
     low, high = (integer_of(prefix + each, seq) for each in ("low", "high"))
     return Block(
-        seq, is_made, is_retired, low, high, partial(flag_of, f"{prefix}has_ancestor", seq)
+        seq, is_made, is_retired, low, high, partial(smt_call, f"{prefix}has_ancestor", seq)
     )
 
 
