@@ -175,9 +175,8 @@ class Call:
     ) -> Answered:
         """Make the call with `other`, a defect or a remedy, replacing the reference function.
 
-        `other` receives the original function, the frontend, the arguments, and at most one
-        callback: that for the call's first kind of request. The other callbacks, and the arguments
-        added after the first release, are already bound to the original function.
+        `other` receives the original function, the frontend, the arguments, and any callback for
+        the first kind of request. Other callbacks and the `later` arguments are already bound.
         """
         reached = {name: getattr(effects, kind) for name, kind in self.callbacks}
         rest = {

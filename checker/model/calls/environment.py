@@ -369,20 +369,13 @@ def _apply_to_view(
 
 
 def _apply_unanswered(world: Backend, command: Command, now: Millis | None) -> Backend:
-    """Return the environment after the control plane applies a command whose reply is lost.
-
-    The shared control plane applies it even in the mode `memory`, in which a command otherwise
-    changes only the sender's view.
-    """
+    """Apply a command whose reply is lost to the shared control plane, even in `memory` mode."""
     authority, _ = _apply_to_view(world, world.authority, command, now)
     return with_plane(world, authority, command, now)
 
 
 def with_plane(world: Backend, authority: View, command: Command, now: Millis | None) -> Backend:
-    """Return the environment with `authority` as the control plane's new state.
-
-    If that state changed, the command is added to the list of applied commands.
-    """
+    """Return the environment after `command` took the control plane to the state `authority`."""
     if authority is world.authority:
         return world
     told = CommandLink(world.told, command, now)
@@ -633,7 +626,7 @@ class Environment:
         return self.world.policies.get(name)
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
-        """Perform a request, with any fault due for it; update `world` and `exchanges`."""
+        """Perform a request with any fault that is due, and update `world` and `exchanges`."""
         fault = self._script.next_fault(kind, effect)
         settled = perform_request(self.world, effect, fault, view, self.now)
         self.world = settled.world

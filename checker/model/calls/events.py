@@ -65,7 +65,7 @@ class Callbacks:
         return kind in self._functions
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
-        """Send a command to the control plane, and append it with its answer to `made`."""
+        """Send a command to the control plane, and log the request with its answer."""
         return self._call_and_log("command", asked)
 
     def replicate(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
@@ -73,11 +73,11 @@ class Callbacks:
         return self._call_and_log("replicate", asked)
 
     def read(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
-        """Read from a store."""
+        """Read from a store, and log the request with its answer."""
         return self._call_and_log("read", asked)
 
     def policy(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
-        """Look up a storage policy."""
+        """Look up a storage policy, and log the request with its answer."""
         return self._call_and_log("policy", asked)
 
     def _call_and_log(self, kind: Kind, asked: tuple[object, ...]) -> object:

@@ -71,7 +71,7 @@ def group_by_range(front: Frontend, args: Arguments) -> Groups | Refusal:
 
 
 def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Produce records that are grouped by range, replicating one group after the other."""
+    """Run `produce` on records grouped by range, replicating one group at a time."""
     front, reply = producing.produce_groups(
         front, groups, effects.replicate, effects.command, effects.policy
     )

@@ -310,10 +310,9 @@ def keyspace_size_of(
 
 
 def fill_segment(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
-    """Return a recorded segment with the fields that recordings omit filled in.
+    """Return a recorded segment with the range id and opening time, which recordings omit.
 
-    These are its range id and its opening time. They come from `running`, the same segment in the
-    replay, if there is one.
+    They come from `running`, the same segment in the replay, if there is one.
     """
     if running is None:
         return replace(shown, range_id=one.range_id)
@@ -353,10 +352,6 @@ def read_logs(term: Term, running: Map[SegmentId, Log]) -> Map[SegmentId, Log]:
 
 
 def complete_log(log: Log, running: Log) -> Log:
-    """Return a recorded log with the record contents that recordings omit filled in.
-
-    Each record is replaced by the one with the same offset and key in `running`, the log of the
-    replay, if there is one.
-    """
+    """Return a recorded log with its records' contents taken from `running`, the replay's log."""
     known = {(one.offset, one.key): one for one in running.records}
     return replace(log, records=tuple(known.get((one.offset, one.key), one) for one in log.records))

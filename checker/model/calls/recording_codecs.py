@@ -164,9 +164,9 @@ def field_codecs(kind: type, *names: str) -> dict[str, Codec[Any]]:
 def object_codec(
     kind: type, *names: str, make: Callable[..., Any] | None = None, is_open: bool = False
 ) -> Codec[Any]:
-    """Return the codec of a class's named fields as a JSON object; `make` builds the value.
+    """Return the codec that writes the named fields of a class as a JSON object.
 
-    With `is_open`, decoding ignores other fields.
+    Decoding builds the value with `make`, if given. With `is_open` it ignores unknown fields.
     """
     parts, maker = field_codecs(kind, *names), make or kind
     known = frozenset(parts)

@@ -260,7 +260,7 @@ def add_repairs(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
 
 @cache
 def rules_with(names: frozenset[str]) -> Rules:
-    """Return the rules of the mode `raft` with exactly the named repairs."""
+    """Return the rules of the mode `raft` with the named repairs applied."""
     return add_repairs(RAFT, names)
 
 

@@ -135,7 +135,7 @@ def serve_own_copy(
 
 
 def ignore_fenced_followers(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
-    """[HEA-14] Return False, the default of `is_shut`: a fenced follower starts no failover."""
+    """[HEA-14] Return False: by default, fenced followers are no reason for a failover."""
     return False
 
 
@@ -150,7 +150,7 @@ def oldest_sealed(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
 
 
 def delete_with_latch(_copies: object) -> None:
-    """[HEA-22] Return what is left of a segment's deleted copies: None, not even the latch."""
+    """[HEA-22] Return None: by default, nothing is left of deleted copies, not even the fence."""
 
 
 def own_view_metadata(front: Frontend, _newest: View) -> Metadata:

@@ -160,7 +160,7 @@ def parse_json_line(line: bytes) -> dict[str, Term]:
 
 
 def max_value_count(line: bytes) -> int:
-    """Return an upper bound on the values nested in a line: its commas plus opening brackets."""
+    """Return an upper bound on the number of values nested in a JSON line, without parsing it."""
     return line.count(b",") + line.count(b"[") + line.count(b"{")
 
 

@@ -34,11 +34,7 @@ SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_
 def keep_view_if_refused(
     bring: Function, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """Return `held` if a commit or a replica replacement is refused; else the rule's view.
-
-    A refused offset commit or replica replacement leaves the view unchanged. For any other reply,
-    the original rule `bring` decides.
-    """
+    """Apply the rule `bring`, but keep the view if a commit or replica replacement is refused."""
     if isinstance(reply, Refusal) and isinstance(request, CommitOffset | ReplaceSegmentReplicas):
         return held
     came: View = bring(newest, held, request, reply)
@@ -58,9 +54,10 @@ def majority_end(
 
 
 def first_at_last_start(last_segments: Function, metadata: Metadata) -> Listing:
-    """Let a recovery of a range without a head read the first segment with the highest start.
+    """Return the segment from which today's Malachi recovers the end of each range.
 
-    That is the bug `empty-before-last`: an empty segment has the same start as the next one.
+    Without a head, it takes the first segment with the highest start offset. That is the bug
+    `empty-before-last`: an empty segment has the same start as the next one.
     """
     found = []
     for last_id, last in last_segments(metadata):
@@ -71,10 +68,7 @@ def first_at_last_start(last_segments: Function, metadata: Metadata) -> Listing:
 
 
 def update_heads_from_view(drop_stale: Function, front: Frontend) -> Frontend:
-    """Drop a frontend's stale head segments, and update the replicas of the remaining heads.
-
-    Each gets the replicas that the frontend's view lists for it.
-    """
+    """Drop a frontend's stale heads, and give the others the replicas that its view lists."""
     return repairs.heal_to_the_listed_replicas(lambda one: (drop_stale(one), None), front)[0]
 
 

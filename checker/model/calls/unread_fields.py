@@ -16,7 +16,7 @@ READING = re.compile(r"""[."']\w+|\bcase [^:]*:""")
 
 
 def names_read(source: str) -> set[str]:
-    """Return every name that Python source may read as a field, and some that it does not read."""
+    """Return a superset of the field names that a piece of Python source reads."""
     return set(re.findall(r"\w+", " ".join(READING.findall(source))))
 
 
@@ -32,7 +32,7 @@ assert "view" not in UNREAD, "the source of the reference is installed"
 
 
 def unread_field_lines() -> Iterator[str]:
-    """Yield a line for each `Frontend` field that no rule reads, but that tells states apart."""
+    """Yield a warning for each `Frontend` field that adds states although no rule reads it."""
     for name in (each.name for each in fields(Frontend) if each.name in UNREAD and each.compare):
         yield (
             f"No rule reads Frontend.{name}: it adds states, but no behaviour."

@@ -41,7 +41,7 @@ def call_source(make: str, fields: Iterable[tuple[str, str]]) -> str:
 
 @cache
 def _compile_expression(source: str) -> CodeType:
-    """Compile an expression, cached because each defect and remedy builds the codecs again."""
+    """Compile an expression. It is cached because each defect and remedy rebuilds the codecs."""
     return compile(source, "<string>", "eval")
 
 

@@ -191,7 +191,7 @@ def effect_clause(call: CallLine, path: str) -> str:
 
 
 def control_plane_clause(call: CallLine) -> str:
-    """Return the clause to cite for a wrong control plane: that of the call's command, or RNG-3."""
+    """Return the clause to cite if the control plane is in the wrong state after a call."""
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [command_tag(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")

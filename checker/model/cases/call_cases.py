@@ -176,7 +176,7 @@ class SavedMessages:
         return self.deliver_answer(message, step)
 
     def wrong_stage_text(self, step: MessageStep, message: SavedMessage) -> str:
-        """Return the error for a step too early or late for its message, with the valid steps."""
+        """Explain that a step is too early or too late for its message, and list valid steps."""
         can = [
             f"{verb} = {toml_value(name)}" + (f", item = {item}" if item else "")
             for name, several in self.kept.items()

@@ -422,6 +422,7 @@ def _action_lines(step: case_types.AnyStep) -> Iterator[str]:
 
 
 def _expectation_lines(expected: Mapping[str, terms.Term]) -> Iterator[str]:
+    """Yield the TOML lines that say what a step expects."""
     tables = [key for key in ("reply_at", "state", "plane", "store") if expected.get(key)]
     for key, value in expected.items():
         if key not in tables:

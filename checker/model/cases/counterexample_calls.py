@@ -59,7 +59,7 @@ def transcript_of(
 
 
 def has_ring_changed(trace: Trace, steps: int) -> bool:
-    """Return whether the first `steps` steps change the vnode ring, which no case can express."""
+    """Return whether the vnode ring differs after `steps` steps, which no case can express."""
     planes = (each["control"] for each in (trace.initial, trace.moves[steps - 1].parts))
     return len({each.ring for each in planes if isinstance(each, View)}) > 1
 

@@ -111,7 +111,7 @@ class Deviations:
     kinds: tuple[Deviation, ...]
 
     def entries_for(self, implementation: str) -> tuple[Deviation, ...]:
-        """Return the entries for an implementation, ignoring the version after its comma."""
+        """Return the known deviations of an implementation, whatever its version."""
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})

@@ -32,10 +32,9 @@ def trace_in_itf(
     description: str,
     loop: int | None = None,
 ) -> dict[str, Term]:
-    """Return `states` in the Informal Trace Format; `phrases` label the steps between them.
+    """Return `states` in the Informal Trace Format, with `phrases` as the labels of the steps.
 
-    An instance of a class becomes a variant: the class name is the tag, and the fields are a
-    record.
+    If the run ends in a cycle, `loop` is the index of the state to which it returns.
     """
     names = list(states[0])
     said = ["the initial state", *phrases]

@@ -278,7 +278,10 @@ def restart(turn: CallContext) -> Ok:
 def refresh(
     turn: CallContext, snapshot: str | None = None, unreachable: tuple[VnodeId, ...] = ()
 ) -> Map[str, tuple[Command, ...]]:
-    """[RFR-3] Install the current control plane or a snapshot; return the replayed commands."""
+    """[RFR-3] Refresh the frontend's view, and return the commands that were in its journal.
+
+    It reads the named snapshot, or else the control plane, except the `unreachable` vnodes.
+    """
     view = turn.authority if snapshot is None else turn.machine.snapshot(snapshot)
     rules, taken = turn.machine.rules, refreshing.take_journal(turn.front)[0]
     if turn.other is not None:
@@ -293,7 +296,10 @@ def refresh(
 def put_cache(
     turn: CallContext, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
-    """[RFR-1] Install the control plane's state, with the vnodes in `blank` left empty."""
+    """[RFR-1] Replace the frontend's view with the control plane's current state.
+
+    The vnodes in `blank` are read as empty. For those in `unreachable`, the old view is kept.
+    """
     view = without_vnodes(turn.authority, blank)
     turn.front = turn.machine.rules.put_cache(turn.front, view, unreachable)
     return Ok()
@@ -324,7 +330,7 @@ def store_fence(
 def store_append(
     turn: CallContext, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
-    """[ROL-2] Append a batch, unless the log is closed."""
+    """[ROL-2] Append a batch directly to a segment's log, unless the log is fenced."""
     world = turn.environment.world
     turn.environment.world, reply = append_to_log(world, segment, base_offset, records)
     return reply
@@ -523,7 +529,7 @@ class CaseCaller:
     def call_with(
         self, frontend: str, name: str, args: Mapping[str, Any], faults: Faults = ()
     ) -> MadeCall:
-        """Encode the arguments, and make one call with them."""
+        """Make one call whose arguments are given as Python values instead of JSON."""
         return self.call(frontend, name, encode_args(name, args), faults)
 
     def as_made_call(

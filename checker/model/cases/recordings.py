@@ -106,7 +106,7 @@ class Recording:
         self.is_ended = True
 
     def _parsed_lines(self) -> Iterator[tuple[int, Term, int]]:
-        """Yield (number, JSON value, count of `true` and `false`) for each line; set `line`.
+        """Yield each line's number, JSON value and count of booleans, and advance `self.line`.
 
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
@@ -238,7 +238,7 @@ def count_booleans(term: Term) -> int:
 
 
 def parse_effect(term: Term, at: int) -> dict[str, Term]:
-    """Validate and return a recorded call's request at index `at`: a command, append or read."""
+    """Validate and return one request of a recorded call. Errors name its index, `at`."""
     found = require_exact_fields(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
         raise terms.wrong_value(f"effects[{at}].kind", "command, replicate or read", found["kind"])

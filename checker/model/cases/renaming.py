@@ -50,11 +50,9 @@ def _find_key_at_position(position: int, length: int, keyspace_size: int) -> byt
 def real_broker_names(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
-    """Return new broker names that real hashing orders as the model does; {} if none is needed.
+    """Map each broker to a name that real hashing ranks as the model's `options` rank the broker.
 
-    `options` holds the model's order. The possible hash values are divided into one interval for
-    each broker. A name is searched whose hash falls in the right interval for every segment. If
-    none is found, the broker keeps its name.
+    A broker keeps its name if no such name is found. The map is empty if no renaming is needed.
     """
     if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004
         return {}

@@ -439,7 +439,7 @@ def replay_paths(
 
 
 def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> None:
-    """Replay each file in turn, and report progress after each."""
+    """Replay each file, add its results to `tally`, and report progress."""
     for done, path in enumerate(found, 1):
         replay_file(path, tally)
         if progress is not None:

@@ -108,10 +108,10 @@ def encode_faults(faults: Faults) -> dict[str, terms.Term]:
 
 
 def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
-    """Return a call's faults, with missed followers replaced by a fault for each failed quorum.
+    """Return a call's faults in a form that a recording, which has no replicas, can express.
 
-    A recording has one log for each segment and no replicas. So it can only reproduce such a
-    failure as an injected fault.
+    Faults that make followers miss a batch are dropped. Instead, each batch that reached no quorum
+    gets an injected failure.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
     unreplicated = (

@@ -182,10 +182,7 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
 
 
 def label_words(label: str) -> set[str]:
-    """Return the lower-case words of an outcome's label.
-
-    They are used to detect typos: a label that shares no word with any real outcome is one.
-    """
+    """Return the lower-case words of an outcome's label, for detecting mistyped labels."""
     return set(label.lower().split())
 
 

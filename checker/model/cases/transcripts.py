@@ -121,6 +121,7 @@ class Transcript:
         self._add_step(CallStep(name or self._anybody, call, _encode_args(call, args)))
 
     def _add_open_call(self, name: str, front: Frontend) -> None:
+        """Run and add the step that opens a frontend with the options of `front`."""
         self._add_call(name, "open", _open_arguments(front.options, front.journal is not None))
 
     def _add_event(self, event: AnyEvent, read_at: int | None) -> None:

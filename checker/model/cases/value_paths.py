@@ -80,7 +80,7 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
 
 
 def diff_whole_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
-    """Yield the two whole lists as one difference if they are unequal, as after reordering."""
+    """Yield one difference for two unequal lists, instead of one for each item."""
     if expected != observed:
         yield Divergence(path, expected, observed)
 

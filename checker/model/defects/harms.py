@@ -41,10 +41,9 @@ def witness_of(law: str) -> tuple[str, str]:
 
 
 def witness_defects(law: str) -> Iterator[Defect]:
-    """Yield the one example defect of `harms.toml` for `law`, after searching its scope.
+    """Yield the example defect of `harms.toml` for `law`, if a search shows that it breaks `law`.
 
-    The yielded copy has the scope that `harms.toml` names, and the length of the counterexample
-    there. Nothing is yielded if a search finds no counterexample.
+    The yielded copy has the scope of that search, and the length of its counterexample.
     """
     name, scope = witness_of(law)
     fault = replace(FAULTS[name], scope=scope, caught_by=law)
@@ -64,7 +63,7 @@ def find_harm(defect: Defect) -> tuple[str, Trace] | None:
 
 
 def _candidate_scopes(defect: Defect) -> Iterator[str]:
-    """Yield the scopes that `harms.toml` lists for a defect, then all of `CLIENT_SCOPES`."""
+    """Yield the scopes in which to search for a defect's harm, those of `harms.toml` first."""
     shown = _harm_entries()["shown"].items()
     yield from (scope for scope, names in shown if defect.name in names.split())
     yield from CLIENT_SCOPES

@@ -66,7 +66,7 @@ def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Mod
 
 
 def build_skipping(build: Callable[[], Model], laws: Collection[str]) -> Model:
-    """Build a model without the named invariants, in which their violations end no run."""
+    """Build a model that skips the named invariants, and whose runs go on if one of them breaks."""
     model = build_without_laws(build, laws)
     go_on_after(model, laws)
     return model

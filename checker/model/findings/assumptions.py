@@ -61,7 +61,7 @@ class Assumption:
     """The effect that clients see when the assumption does not hold."""
 
 
-def append_behind_the_latch(
+def append_despite_fence(
     original: Storing, copies: Copies, replica_set: Replicas, base: Offset, *given: object
 ) -> Appending:
     """[ROL-2] Append to a fenced primary, as if the fence had arrived just after its check."""
@@ -93,7 +93,7 @@ def append_at_followers_first(
 def acknowledge_alone(
     original: Storing, copies: Copies, replica_set: Replicas, *given: object
 ) -> Appending:
-    """[ROL-32] The primary answers ok as soon as it has stored a batch itself."""
+    """[ROL-32] Acknowledge a batch that the primary stored, even if no majority holds it."""
     stored, reply = original(copies, replica_set, *given)
     if reply != store.NO_QUORUM:
         return stored, reply
@@ -105,7 +105,9 @@ def act_on_the_own_view(_: object, front: Frontend, _newest: View) -> Frontend:
     return front
 
 
-def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[PendingRead, ...]:
+def keep_read_after_use(
+    _: object, begun: tuple[PendingRead, ...], _place: int
+) -> tuple[PendingRead, ...]:
     """[RFR-4] Keep a refresh's read after use, so that the same read can replace the view again."""
     return begun
 
@@ -143,7 +145,7 @@ def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
     return relabelled_rule
 
 
-def without_refreshes(model: Model) -> Model:
+def without_refresh_invariants(model: Model) -> Model:
     """Return the model without the step invariants that apply only to a refresh."""
     every, words = all_invariants(), {"a refresh", "a refresh alone"}
     kept = (each for each in model.step_laws if not {*events_of(every[each.name])} <= words)
@@ -219,13 +221,13 @@ def _redelivery_step(step: Step) -> Step:
 FUNCTIONS: Mapping[str, Callable[..., Any]] = {
     each.__name__: each
     for each in (
-        append_behind_the_latch,
+        append_despite_fence,
         append_at_followers_first,
         acknowledge_alone,
         act_on_the_own_view,
-        read_stays,
+        keep_read_after_use,
         with_second_coordinator,
-        without_refreshes,
+        without_refresh_invariants,
         with_duplicates,
     )
 } | {each.function.__name__: each.function for each in FAULTS.values()}

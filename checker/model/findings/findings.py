@@ -154,10 +154,7 @@ def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
 
 
 def remedy_function(name: str) -> Callable[..., Any]:
-    """Return the function of this name in `remedies`, or else in `rule_variants`, as a remedy.
-
-    A function of `rule_variants` is wrapped so that it can be called like a remedy.
-    """
+    """Return the function of this name in `remedies`, or else in `rule_variants`, as a remedy."""
     if hasattr(remedies, name):
         remedy: Callable[..., Any] = getattr(remedies, name)
         return remedy

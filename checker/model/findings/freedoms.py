@@ -92,7 +92,7 @@ def roll_head_even_if_sealed(
 def set_counter_after_refusal(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
-    """[ROL-29] Set the offset counter whenever a refused batch clears a pending roll."""
+    """[ROL-29] Set the offset counter to `end` whenever a refused batch clears a pending roll."""
     after = original(front, range_id, segment_id, end)
     if after.rolling == front.rolling:
         return after
@@ -117,7 +117,7 @@ def set_counter_after_heal(
 def produce_keeping_sealed_head(
     original: Function, front: Frontend, *given: object
 ) -> tuple[Frontend, object]:
-    """[PRD-22] Return `sealed` to the caller like any other error, and keep the cached head."""
+    """[PRD-22] Produce, but keep the cached head when its fenced segment refuses the batch."""
     after, reply = original(front, *given)
     for range_id, head in front.heads.items():
         if isinstance(reply, Sealed) and range_id not in after.heads:
@@ -279,7 +279,7 @@ def report_expired_starts(
 
 
 def has_expired_starts(front: Frontend) -> bool:
-    """Return whether an ancestor's first offsets expired while its counter is not above them."""
+    """Return whether `report_expired_starts` could add a skip to any page of this frontend."""
     return any(
         any(expired_prefixes(front, range_id)) for range_id in vnodes.merged(front.view).ranges
     )

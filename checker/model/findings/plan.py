@@ -33,13 +33,13 @@ def _planned_repairs() -> Iterator[PlannedRepair]:
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
     tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
     for number, (name, entry) in enumerate(LISTED["plan"].items(), 1):
-        closes = [it.name for it in BUGS.values() if _is_last_of(name, it.repairs)]
-        tests = [it.finding for it in tested if _is_last_of(name, it.repairs)]
+        closes = [it.name for it in BUGS.values() if _is_last_in_plan(name, it.repairs)]
+        tests = [it.finding for it in tested if _is_last_in_plan(name, it.repairs)]
         fields = {"cost": costs[name], **entry}
         yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
 
 
-def _is_last_of(repair: str, repairs: Collection[str]) -> bool:
+def _is_last_in_plan(repair: str, repairs: Collection[str]) -> bool:
     """Return whether `repair` is the one of `repairs` that comes last in the plan."""
     return [each for each in LISTED["plan"] if each in repairs][-1:] == [repair]
 

@@ -167,10 +167,7 @@ def bring_what_is_listed(
 def take_what_the_log_took(
     _: object, _newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """[RNG-43] Apply a command to the view only if the view answers as the control plane did.
-
-    This remedy is for the mode `raft`.
-    """
+    """[RNG-43] Apply a command to the view only if the view answers as the control plane did."""
     applied, own = vnodes.command(held, request, NOW)
     return applied if own == reply else held
 
@@ -178,10 +175,7 @@ def take_what_the_log_took(
 def reshapes_by_refresh(
     _: object, _newest: View, held: View, request: Command, _reply: CommandReply
 ) -> View:
-    """[RNG-43] Apply no split or merge to the view; the next refresh brings it.
-
-    This remedy is for the mode `raft`.
-    """
+    """[RNG-43] Apply a command to the view, but leave splits and merges to the next refresh."""
     is_reshape = isinstance(request, SplitRange | MergeRanges)
     return held if is_reshape else vnodes.command(held, request, NOW)[0]
 
@@ -433,7 +427,7 @@ def other_replicas_asked(
     broker: Broker,
     *given: object,
 ) -> ReadReply:
-    """[RDG-33] Ask all replicas for records, and answer `eof` only if none of them returns any."""
+    """[RDG-33] Read from the first replica that returns records, or answer `eof` if none does."""
     asked = (each for each in (broker, *replica_set) if each in held)
     replies = (original(held, replica_set, each, *given) for each in asked)
     return next((each for each in replies if isinstance(each, Records)), Eof())

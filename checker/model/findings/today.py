@@ -53,7 +53,7 @@ class Status:
 
     @property
     def is_in_code(self) -> bool:
-        """Whether Malachi's modules have the flaw, even if no client can make the call it needs."""
+        """Whether Malachi's code has the flaw, even if no client can trigger it today."""
         return self.is_reachable or self.lacks_caller
 
     @property

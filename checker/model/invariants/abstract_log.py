@@ -66,7 +66,10 @@ class Horizon(NamedTuple):
 
 
 def opens(log: Listing, old: Entry, new: Entry) -> Formula:
-    """A segment opens in an active range, after all listed ones, which are sealed."""
+    """Return the formula that a step from `old` to `new` is a valid opening of a segment.
+
+    The segment must be empty, and follow all others of an active range, which must be sealed.
+    """
     block = log.block(new.range_seq)
     return all_of(
         all_of(block.is_made, negation(block.is_retired)),
@@ -77,7 +80,7 @@ def opens(log: Listing, old: Entry, new: Entry) -> Formula:
 
 
 def grows(old: Entry, new: Entry) -> Formula:
-    """An active segment commits more records, or is sealed at or above the committed ones."""
+    """Return the formula that an active segment stays listed, and loses no committed record."""
     is_longer = all_of(equal(old.start, new.start), ascending(old.end, new.end))
     return all_of(old.is_listed, negation(old.is_sealed), new.is_listed, is_longer)
 
@@ -94,12 +97,15 @@ def expires(log: Listing, old: Entry, new: Entry, is_covered: Formula) -> Formul
 
 
 def may_discard(it: Entry) -> Formula:
-    """Copies of a segment may be deleted only if it is unlisted, or sealed without a record."""
+    """Return the formula that a segment's copies may go: it is unlisted, or sealed and empty."""
     return implies(it.is_listed, it.is_sealed, equal(it.start, it.end))
 
 
 def reshapes(log: Listing, old: Sequence[Block], new: Sequence[Block], next_range: int) -> Formula:
-    """A split or merge needs all old segments sealed. New ranges inherit keys and ancestors."""
+    """Return the formula that replacing the ranges `old` by `new` is a valid split or merge.
+
+    All old segments must be sealed, and the new ranges must inherit the keys and the ancestors.
+    """
     if sorted(map(len, (old, new))) != [1, 2]:
         return False
     (whole,), halves = sorted((old, new), key=len)
@@ -124,9 +130,10 @@ def reshapes(log: Listing, old: Sequence[Block], new: Sequence[Block], next_rang
 
 
 def moves_horizon(old: Horizon, new: Horizon, seq: int, is_committed: Formula) -> Formula:
-    """Return whether the mark is dropped, or the view doesn't go back and any rise is justified.
+    """Return the formula that a frontend's horizon may change from `old` to `new`.
 
-    That takes a segment `seq` that the view has reached, and that `is_committed` up to the mark.
+    Dropping the mark is always allowed. Otherwise the view must not go back, and the mark may rise
+    only if the view has reached the segment `seq`, which `is_committed` up to the new mark.
     """
     is_learned = all_of(ascending(seq, new.newest), is_committed)
     is_safe = any_of(ascending(new.mark, old.mark), is_learned)
@@ -134,7 +141,10 @@ def moves_horizon(old: Horizon, new: Horizon, seq: int, is_committed: Formula) -
 
 
 def may_serve(horizon: Horizon, it: Entry, end: int) -> Formula:
-    """Consumers read up to a segment's edge, or from the view's newest segment to the horizon."""
+    """Return the formula that consumers may read the segment `it` up to the offset `end`.
+
+    The limit is the sealed end. From the view's newest segment on, the mark is a valid limit too.
+    """
     is_marked = all_of(ascending(horizon.newest, it.seq), ascending(1, end, horizon.mark))
     return any_of(all_of(it.is_sealed, ascending(end, it.end)), is_marked)
 
@@ -144,7 +154,7 @@ def _precedes(one: Entry, other: Entry) -> Formula:
 
 
 def _all_listed(log: Listing, range_seq: int, holds: Callable[[Entry], Formula]) -> Formula:
-    """Return the formula that something holds of each segment that a range lists."""
+    """Return the formula that `holds` is true of every listed segment of a range."""
     return log.for_all_entries(
         lambda it: implies(all_of(it.is_listed, equal(it.range_seq, range_seq)), holds(it))
     )
@@ -212,6 +222,7 @@ def _is_only_retired(before: Metadata, after: Metadata, range_id: RangeId) -> bo
 
 
 def _block_in(metadata: Metadata, range_id: RangeId) -> Block:
+    """Return a range as a `Block` of the abstract log, even if it does not exist yet."""
     it = metadata.ranges.get(range_id)
     if it is None:
         return Block(range_id.seq, False, False, 0, 0, lambda _: False)
@@ -225,7 +236,7 @@ def _block_in(metadata: Metadata, range_id: RangeId) -> Block:
 
 
 def _listing_in(before: Metadata, after: Metadata, topic: TopicName) -> Listing:
-    """Return a topic's abstract log `before` a command. It has each range that `after` names."""
+    """Return a topic's abstract log `before` a command, extended by the ranges of `after`."""
 
     def of_topic(ids: Iterable[RangeId]) -> list[RangeId]:
         return [each for each in dict.fromkeys(ids) if each.topic == topic]

@@ -49,15 +49,19 @@ class ModelView:
         """
         found: dict[str, Footprint] = {}
         for step in self.steps:
-            new = Footprint(self.calls(step), self._needs(step.reads), self._needs(step.writes))
+            new = Footprint(
+                self.calls(step),
+                self._available_data(step.reads),
+                self._available_data(step.writes),
+            )
             old = found.get(step.rule_name, new)
             found[step.rule_name] = Footprint(
                 old.calls | new.calls, old.reads & new.reads, old.writes | new.writes
             )
         return found
 
-    def _needs(self, names: Collection[str]) -> frozenset[Need]:
-        """Return the kinds of data that are in the named state variables, or need no variable."""
+    def _available_data(self, names: Collection[str]) -> frozenset[Need]:
+        """Return the kinds of data that are available from the named state variables."""
         return frozenset(
             need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
         )
@@ -144,10 +148,10 @@ def _applies_to_rule(binding: Binding, able: Footprint) -> bool:
 def _search_predicates(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
-    """Return an invariant's three tests, each lifted by `ask` from one item to a state or step.
+    """Return the predicates with which a search checks an invariant.
 
-    They test whether the invariant holds or is tolerated, whether its precondition is met, and
-    whether each finding in `known` occurs.
+    They test whether it holds or is tolerated, whether its precondition is met, and whether each
+    finding in `known` occurs. `ask` turns a test of one item into a test of a state or step.
     """
     invariant, name = binding.invariant, binding.invariant.__name__
     holds = binding.as_predicate(invariant, otherwise=True)

@@ -70,9 +70,9 @@ class Tolerance(NamedTuple):
         return next(iter(self.holes_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
-        """Return whether `opened` has holes that can break `invariant`, and they break no other.
+        """Return whether a violation of `invariant` is explained, but cannot explain other ones.
 
-        Such a violation is no explanation for other violations in its run.
+        That is so if some triggered (`opened`) holes can break it, and they break nothing else.
         """
         holes = self.holes_of(invariant, opened)
         return bool(holes) and all(its == (invariant,) for it, its in self.holes if it in holes)
@@ -138,16 +138,13 @@ def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set
 
 
 def _is_outside_listed_log(state: Queries, batch: Acknowledged) -> bool:
-    """Return whether an acknowledged batch does not lie below its segment's listed edge."""
+    """Return whether a batch's segment is unlisted, or is sealed before the batch's end."""
     listing = listing_in(state.plane, batch.segment_id.range_id)
     return not acknowledged_records_lie_below_the_edge(listing, batch)
 
 
 def explain_hidden_batch(it: Subject) -> Found:
-    """Return the finding that explains why no listed segment covers an acknowledged batch.
-
-    The control plane does not list the batch's segment, or has sealed it before the batch's end.
-    """
+    """Return the finding, if any, that explains why no listed segment covers a batch."""
     return _explain_hidden(it.after, it.segment_id)
 
 
@@ -220,8 +217,7 @@ def explain_second_seal(it: Subject) -> Found:
 def explain_cut_copy(it: Subject) -> Found:
     """Return the finding F39 if a copy was truncated to the end in the coordinator's view.
 
-    The copy must also be fenced, and the segment already sealed at the control plane. Otherwise
-    return None.
+    The copy must also be fenced, and the segment already sealed at the control plane.
     """
     copy, believed = it["after: Copy"], _sealed_end_in(it.event.args["view"], it.segment_id)
     is_sealed = _sealed_end_in(it.before.plane, it.segment_id) is not None
@@ -241,10 +237,7 @@ def explain_short_copies(it: Subject) -> Found:
 
 
 def explain_short_primary(it: Subject) -> Found:
-    """Return the finding F30 if any segment was sealed twice, else None.
-
-    F30 explains why a primary's copy ends too early.
-    """
+    """Return F30 as the cause of a primary's short copy if any segment was sealed twice."""
     return "F30" if it.after.marks and it.after.marks.seconded else None
 
 

@@ -112,14 +112,14 @@ def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
         owed=front.rolling.get(range_id),
         awaited=front.fencing.get(range_id),
         listing=listing_in(front.view, range_id),
-        journal=tuple(each for each in front.journal or () if _is_about(each, range_id)),
+        journal=tuple(each for each in front.journal or () if _may_concern_range(each, range_id)),
         is_recovered=range_id not in front.unrecovered,
         is_guessed=range_id in front.guessed,
         is_retired=block is not None and block.state is State.SEALED,
     )
 
 
-def _is_about(command: Command, range_id: RangeId) -> bool:
+def _may_concern_range(command: Command, range_id: RangeId) -> bool:
     """Return whether a command names a segment of this range, or names no segment at all."""
     segment_id = getattr(command, "segment_id", None)
     return segment_id is None or segment_id.range_id == range_id
@@ -150,8 +150,7 @@ def as_known(front: Frontend) -> truth.Known:
 def as_viewed(read: PendingRead) -> truth.Viewed:
     """Convert a read of the control plane to the `Viewed` value that invariants take.
 
-    Of the commands sent since the read began, only those for vnodes that answered the read are
-    kept.
+    Commands for vnodes that did not answer the read are left out.
     """
     since = tuple(
         each

@@ -151,15 +151,15 @@ class Queries:
     # Subjects
 
     def topics(self) -> Iterable[TopicName]:
-        """Return the topics that the control plane lists."""
+        """Return the topics to check, by default all that the control plane lists."""
         return projection.topics_in(self.plane)
 
     def ranges(self) -> Iterable[RangeId]:
-        """Return the ranges that the control plane lists."""
+        """Return the ranges to check, by default all that the control plane lists."""
         return projection.ranges_in(self.plane)
 
     def segments(self) -> Iterable[SegmentId]:
-        """Return the segments that the control plane lists."""
+        """Return the segments to check, by default all that the control plane lists."""
         return [each for one in self.ranges() for each, _ in listing_in(self.plane, one)]
 
     def segment_groups(self, range_id: RangeId) -> Iterable[Listing]:
@@ -177,14 +177,11 @@ class Queries:
     # What clients were told
 
     def batches(self) -> Iterable[Acknowledged]:
-        """Return the batches that are acknowledged and have not expired."""
+        """Return the acknowledged, unexpired batches that have to be checked in this state."""
         raise NotImplementedError
 
     def stored_batches(self) -> Iterable[Acknowledged]:
-        """Return the acknowledged, unexpired batches that a store really received.
-
-        Batches whose acknowledgement a test only supplied are left out.
-        """
+        """Return the acknowledged batches to check, without those whose answer a test made up."""
         return self.batches()
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
@@ -208,11 +205,11 @@ class Queries:
         raise NotImplementedError
 
     def changed_queues(self) -> Iterable[tuple[RangeId | None, Queue, Queue]]:
-        """Return each key's records before and after a step, and the changed range if known."""
+        """Return (range or None, queue before, queue after) for each key that may have changed."""
         raise NotImplementedError
 
     def delivered(self) -> Iterable[Delivered]:
-        """Return the records that consumers were given."""
+        """Return the records given to consumers that have to be checked in this state."""
         raise NotImplementedError
 
     def delivered_in(self, range_id: RangeId) -> Iterable[Delivered]:
@@ -234,10 +231,7 @@ class Queries:
         return position_of(key, keyspace_size)
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """Return the offset up to which a frontend must serve a range's open segment.
-
-        This is the frontend's offset counter. A page that is not full must reach it.
-        """
+        """Return the offset that a page must reach in a range's head, unless the page is full."""
         return front.offsets.get(range_id)
 
     # What there is to read

@@ -94,7 +94,7 @@ def why_not_judged(name: str) -> str | None:
 
 @cache
 def invariants_of_rules() -> frozenset[str]:
-    """Return the names of a run's invariants, except promises and those about client replies."""
+    """Return the names of the invariants that check a run's rules, not what its clients see."""
     bindings = [each for each, _ in _invariants_for_runs("raft", frozenset())]
     told = {each.invariant.__name__ for each in bindings if not {*TOLD}.isdisjoint(each.keys)}
     return frozenset(each.invariant.__name__ for each in bindings) - told - {*harm.INVARIANTS}

@@ -209,7 +209,7 @@ class RunState(Queries):
 
     @cached_property
     def _segments(self) -> list[SegmentId]:
-        """The sorted ids of the segments that changed, and of listed ones that were touched."""
+        """The listed segments whose entry or copies the event changed, sorted by id."""
         return sorted({*self._changed_segments(self.plane), *filter(self.is_listed, self.touched)})
 
     def segment_groups(self, range_id: RangeId) -> Iterable[Listing]:
@@ -226,6 +226,7 @@ class RunState(Queries):
         return rows
 
     def batches(self) -> Iterable[Acknowledged]:
+        """Return only the batches that are new, or whose segment changed or is not listed."""
         history = self.history
         listed = (
             it for each in self.relisted for it in history.topic_of(each).batches.get(each, ())
@@ -278,11 +279,12 @@ class RunState(Queries):
         return max((each.said.last + 1 for each in expired), default=0)
 
     def end(self, range_id: RangeId) -> Offset:
-        """Return a range's end offset: at least the edge of its expired segments."""
+        """Return the offset at which a range's log ends, counting its expired segments."""
         expired = self.history.topic_of(range_id).expired_edges.get(range_id, 0)
         return Offset(max(super().end(range_id), expired))
 
     def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
+        """Yield the acknowledged batches that the event may have affected, each with its queue."""
         latest = self.history.latest
         acknowledged = (each.said.segment_id.range_id.topic for each in latest)
         for name in filter(self._has_topic, sorted({*self.shaken, *self.doubled, *acknowledged})):
@@ -310,6 +312,7 @@ class RunState(Queries):
                     yield range_id, *pair
 
     def delivered(self) -> Iterable[Delivered]:
+        """Return only the delivered records that are new, or whose segment the event changed."""
         changed = {*self._segments}
         earlier = (it for each in self.relisted for it in self.delivered_in(each))
         return [*self.history.read_last, *(it for it in earlier if it.segment_id in changed)]
@@ -338,7 +341,7 @@ class RunState(Queries):
     def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterator[tuple[RangeId, CommittedPosition | None]]:
-        """Yield (range, position) where `frontend` confirmed the group's last commit."""
+        """Yield the group's last committed position in each range, if `frontend` confirmed it."""
         for (its, range_id), (name, position) in self.history.topics[topic].promised.items():
             if (its, name) == (group, frontend):
                 yield range_id, position

@@ -224,13 +224,13 @@ def _is_topic_active(state: Queries, topic: TopicName) -> bool:
     return listed is not None and listed.state is vocabulary.State.ACTIVE
 
 
-def each_writable_range(step: StepEvents) -> Iterable[Subject]:
-    """Return each range of the topics that accept records, as an item to check."""
+def each_range_of_active_topic(step: StepEvents) -> Iterable[Subject]:
+    """Return the items of `each_range` whose topic is active, even if the range is retired."""
     return [each for each in each_range(step) if _is_topic_active(step.after, each.range_id.topic)]
 
 
 def each_active_topic(step: StepEvents) -> Iterator[Subject]:
-    """Yield each topic that accepts records, with its ranges, as an item to check."""
+    """Yield each active topic that the step may have affected, as an item to check."""
     for topic in step.after.topics():
         if _is_topic_active(step.after, topic):
             yield Subject(step).bind({"blocks": blocks_in(step.after.plane, topic)})
@@ -255,7 +255,7 @@ def _batch_subject(step: StepEvents, batch: Acknowledged) -> Subject:
 
 
 def each_batch(step: StepEvents) -> Iterable[Subject]:
-    """Return each acknowledged batch that has not expired, as an item to check."""
+    """Return each acknowledged batch that the step may have affected, as an item to check."""
     return [_batch_subject(step, each) for each in step.after.batches()]
 
 
@@ -307,7 +307,7 @@ def each_range_with_records(step: StepEvents) -> Iterator[Subject]:
 
 
 def each_delivered(step: StepEvents) -> Iterator[Subject]:
-    """Yield each record that was delivered to a consumer, as an item to check."""
+    """Yield each delivered record that the step may have affected, as an item to check."""
     for each in step.after.delivered():
         subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
         yield subject.bind({"delivered": each})
@@ -346,7 +346,7 @@ def each_remaining_topic(step: StepEvents) -> Iterator[Subject]:
 
 
 def each_changed_copy(step: StepEvents) -> Iterator[Subject]:
-    """Yield an item to check for each segment copy that the step may have changed, old and new."""
+    """Yield each segment copy that the step may have changed, as a before-and-after item."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
         yield Subject(step).bind({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
@@ -384,7 +384,7 @@ def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
 
 
 def ask_is_awaiting_fence(step: StepEvents) -> Iterator[Subject]:
-    """Yield for each frontend and range whether a sent fence is awaited, as an item to check."""
+    """Ask each frontend whether it awaits a fence in each range, and yield the answers to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -438,7 +438,7 @@ def ask_for_records(step: StepEvents) -> Iterator[Subject]:
 
 
 def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
-    """Read each range's history, up to `MOST_PAGES` pages or a refusal, and yield it to check.
+    """Read up to `MOST_PAGES` pages of each range's history, and yield them as an item to check.
 
     A range is left out if a copy of one of its segments is missing.
     """

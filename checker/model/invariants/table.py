@@ -230,7 +230,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "segment": Each(subjects.each_segment, ("control",)),
         "segment_id": Each(subjects.each_segment, ("control",)),
         "blocks": Each(subjects.each_active_topic, ("control",), ("blocks",)),
-        "block: Range": Each(subjects.each_writable_range, ("control",)),
+        "block: Range": Each(subjects.each_range_of_active_topic, ("control",)),
         "listing": Each(subjects.each_range, ("control",)),
     },
     "change": {
@@ -289,7 +289,9 @@ def from_argument(name: str, default: object = None, *needs: Need) -> ArgumentSo
     return ArgumentSource(lambda it: it.event.args.get(name, default), needs)
 
 
-def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, Listing, Seen]:
+def _listings_and_range_state(
+    state: Queries, front: Frontend, it: Subject
+) -> tuple[Blocks, Listing, Seen]:
     """Return the ranges and segments of the checked topic, and the frontend's range state."""
     topic = it.range_id.topic
     plane = state.plane
@@ -299,7 +301,7 @@ def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, L
 def _listed_range(it: Subject) -> Range:
     """Return the control plane's entry for the checked range, or raise NoValueError.
 
-    A sealed topic has none: its heads stay open until they are fenced (RNG-22).
+    It also raises for a sealed topic, whose heads stay open until they are fenced (RNG-22).
     """
     block, topic = range_entry(it.after.plane, it.range_id), it.range_id.topic
     if block is None or metadata_of(it.after.plane, topic).topics[topic].state is Life.SEALED:
@@ -372,9 +374,9 @@ def _page_with_records(it: Subject) -> Passage:
 
 
 def _expired_on_page(it: Subject) -> Iterable[Passed]:
-    """Return the records that a page of a run got from copies of segments that have expired.
+    """Return the records on a page that were read from leftover copies of expired segments.
 
-    The run's history has only those of them that were acknowledged.
+    The run's history cannot supply them all, because it has only acknowledged records.
     """
     sources = sources_of(it.event.before, it.range_id)
     return dict.fromkeys(
@@ -391,7 +393,7 @@ def _has_failed_read(it: Subject) -> bool:
     return any(isinstance(each.answer, replies.Refusal) for each in effects_of(it.event, "read"))
 
 
-def _readable_state(it: Subject) -> Seen:
+def _seen_with_readable_end(it: Subject) -> Seen:
     """Return a frontend's range state before the event, with `readable_end` as its counter."""
     counter = it.before.readable_end(it.event.before, it.range_id)
     seen = seen_by(it.event.before, it.range_id)
@@ -437,7 +439,7 @@ VALUES: Mapping[str, ArgumentSource] = {
     "before: Seen": of_range(lambda it: seen_by(it.event.before, it.range_id)),
     "after: Seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
     "seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
-    "readable": of_range(_readable_state),
+    "readable": of_range(_seen_with_readable_end),
     "before: Known": of_call(lambda it: as_known(it.event.before)),
     "after: Known": of_call(lambda it: as_known(it.event.after)),
     "known": of_call(lambda it: as_known(it.event.after)),
@@ -467,9 +469,11 @@ VALUES: Mapping[str, ArgumentSource] = {
     "before: Catalog | None": of_call(lambda it: _value_if_commanded(it, "before: Catalog")),
     "after: Catalog | None": of_call(lambda it: _value_if_commanded(it, "after: Catalog")),
     "before: everything": of_range(
-        lambda it: _topic_data(it.before, it.event.before, it), "control"
+        lambda it: _listings_and_range_state(it.before, it.event.before, it), "control"
     ),
-    "after: everything": of_range(lambda it: _topic_data(it.after, it.event.after, it), "control"),
+    "after: everything": of_range(
+        lambda it: _listings_and_range_state(it.after, it.event.after, it), "control"
+    ),
     # What stores hold
     "before: Copy | None": of_range(
         lambda it: it.before.copy(it.segment_id, it.event.args.get("broker")), "copies"
@@ -548,7 +552,7 @@ TYPES: Mapping[object, str] = {
 
 
 def _value_if_commanded(it: Subject, key: str) -> object:
-    """Return the argument named `key` if the call sent a command, and otherwise None."""
+    """Return the invariant's argument `key` if the call sent a command, and otherwise None."""
     return it[key] if effects_of(it.event, "command") else None
 
 
@@ -596,10 +600,7 @@ def _is_active(front: Frontend, range_id: RangeId) -> bool:
 
 
 def _is_not_retired(it: Subject) -> bool:
-    """[RFR-13] Return whether the range being checked is active, and not split or merged.
-
-    A frontend always drops its cached head segment of a retired range.
-    """
+    """[RFR-13] Return whether the frontend sees the checked range as active after the event."""
     return _is_active(it.event.after, it.range_id)
 
 

@@ -193,7 +193,7 @@ class _CallSteps:
     def _make_call(
         self, front: Frontend, plane: ControlPlane
     ) -> tuple[tuple[Frontend, Told, View], Recorder]:
-        """Make the call; return (new frontend, result, control plane), and the recorder."""
+        """Make the call, and return ((new frontend, result, new control plane), event recorder)."""
         calls = Recorder(self.rules, self.name)
         called, reply = run_order(self.world, calls, self.order, front, plane.tell)
         if isinstance(self.order, Sweep):

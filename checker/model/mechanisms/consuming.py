@@ -179,7 +179,7 @@ class _ConsumerRules:
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
-        """Let the frontend learn its ranges' ends; no outcome if nothing would change."""
+        """Return the outcome in which the frontend learns its ranges' ends, if that changes it."""
         calls = self._new_recorder_for_f1()
         recovered = self._recover_ends_if_due(calls, front, logs)
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]

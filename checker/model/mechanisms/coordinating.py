@@ -117,12 +117,12 @@ class _DutySteps:
         return f"s{self.segment_id.seq}"
 
     @property
-    def copies(self) -> dict[Broker, str]:
+    def copy_variables(self) -> dict[Broker, str]:
         """For each broker, the name of the state variable that holds its copy of the segment."""
         return {each: copy_name(each, self.segment_id.seq) for each in self.world.brokers}
 
     @property
-    def own(self) -> tuple[str, str]:
+    def own_variables(self) -> tuple[str, str]:
         """The names of the state variables for the coordinator's job and for its frontend."""
         return ("coordinator", self.world.coordinator)
 
@@ -151,7 +151,7 @@ class _DutySteps:
         """
         name, parts, busy = (
             f"{self.place}: {rule_name}",
-            (*self.own, "control"),
+            (*self.own_variables, "control"),
             self.when_busy(kind),
         )
         send = _CommandSender(self.rules, self.world.coordinator, decide, finish)
@@ -220,7 +220,7 @@ class _FailoverDuty(_DutySteps):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps of a failover, in the order in which they happen."""
-        place, own, brokers = self.place, self.own, self.world.brokers
+        place, own, brokers = self.place, self.own_variables, self.world.brokers
         reads, busy = (*own, "control", *brokers), self.when_busy(FailingOver)
         yield step(
             f"{place} is to fail over",
@@ -232,15 +232,17 @@ class _FailoverDuty(_DutySteps):
             makes=BEGIN,
         )
         if self.rules.is_shut is not ignore_fenced_followers:
-            seen = (*reads, *self.copies.values())
+            seen = (*reads, *self.copy_variables.values())
             yield step(
                 f"{place} is shut", "find shut", seen, own, self.begin_if_fenced, IDLE, makes=BEGIN
             )
         if self.world.may(FaultKind.SUSPICION):
-            yield fault(f"{place}: suspect", "suspect", reads, own, self.suspect, IDLE, makes=BEGIN)
+            suspected = self.begin_on_suspicion
+            yield fault(f"{place}: suspect", "suspect", reads, own, suspected, IDLE, makes=BEGIN)
         if self.world.may(FaultKind.REPORT):
-            yield fault(f"{place}: report", "report", reads, own, self.report, IDLE, makes=BEGIN)
-        for broker, copy in self.copies.items():
+            reported = self.begin_on_failed_copy
+            yield fault(f"{place}: report", "report", reads, own, reported, IDLE, makes=BEGIN)
+        for broker, copy in self.copy_variables.items():
             parts, up = ("coordinator", copy), {**busy, broker: is_up}
             ask, unheard = partial(self.fence, broker), partial(self.fence_unheard, broker)
             yield step(f"{copy} is fenced", "ask", (*parts, broker), parts, ask, up, makes=FENCE)
@@ -257,10 +259,9 @@ class _FailoverDuty(_DutySteps):
     def begin_failover(
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
     ) -> Outcomes:
-        """[HEA-8, HEA-25] Read the control plane, and begin a failover of the segment if possible.
+        """[HEA-8, HEA-25] Read the control plane, and begin a failover if the segment needs one.
 
-        A failover is possible only if the `live` brokers, which can be fenced, hold a majority of
-        the segment's replicas.
+        The `live` brokers must hold a majority of its replicas, not counting `failed` copies.
         """
         calls = self.recorder()
         installed = calls.install(front, view)
@@ -281,7 +282,7 @@ class _FailoverDuty(_DutySteps):
         return self.begin_failover(front, view, self.live_brokers(ups))
 
     def begin_if_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """Begin a failover without the primary, if fenced followers block the segment."""
+        """If fenced followers block the segment, begin a failover as if its primary were dead."""
         ups, copies = halves_by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
@@ -290,8 +291,8 @@ class _FailoverDuty(_DutySteps):
         live = [each for each, is_up in ups.items() if is_up and each != segment.replica_set[0]]
         return self.begin_failover(front, view, live)
 
-    def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Return the outcomes of beginning a failover with any one live broker taken for dead."""
+    def begin_on_suspicion(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
+        """For each live broker, return the outcomes of a failover begun because it seems dead."""
         live = self.live_brokers(ups)
         return [
             relabel(found, f"{doubted} is taken for dead, and {found.label}", found.values)
@@ -301,7 +302,7 @@ class _FailoverDuty(_DutySteps):
             )
         ]
 
-    def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
+    def begin_on_failed_copy(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """For each broker, return the outcomes of a failover begun because its copy failed."""
         return [
             relabel(found, f"the copy at {broker} is reported, and {found.label}", found.values)
@@ -349,7 +350,7 @@ class _Replacement(_DutySteps):
 
     def steps(self) -> Iterator[Step]:
         """Yield the single step that changes the segment's replicas."""
-        reads = (*self.own, "control")
+        reads = (*self.own_variables, "control")
         title = f"{self.place} is moved"
         makes = REFRESH + HEAL
         yield fault(title, "replace", reads, reads[1:], self.change_replicas, IDLE, makes=makes)
@@ -384,7 +385,7 @@ class _OrphanedFence(_DutySteps):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that find a fenced primary and seal its segment, in order."""
-        own, copies = self.own, tuple(self.copies.values())
+        own, copies = self.own_variables, tuple(self.copy_variables.values())
         reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
         makes = (*REFRESH, "store_probe")
         yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE, makes=makes)
@@ -429,7 +430,7 @@ class _Overrun(_DutySteps):
 
     def steps(self) -> Iterator[Step]:
         """Yield one truncation step for each copy of the segment."""
-        for broker, copy in self.copies.items():
+        for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, self.world.coordinator, broker, "control")
             cut, up = partial(self.truncate, broker), {**IDLE, str(broker): is_up}
             yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up, makes=["store_cut"])
@@ -499,19 +500,18 @@ class _SelfHealing(_Removal):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that replace a dead replica, in the order in which they happen."""
-        place, own, brokers = self.place, self.own, self.world.brokers
+        place, own, brokers = self.place, self.own_variables, self.world.brokers
         seen = (*own, "control", *brokers)
         yield step(
             f"{place} is short", "find short", seen, own, self.begin_heal, IDLE, makes=REFRESH
         )
-        writes, busy = ("coordinator", *self.copies.values()), self.when_busy(Healing)
+        writes, busy = ("coordinator", *self.copy_variables.values()), self.when_busy(Healing)
         reads = (*writes, *brokers)
-        yield step(
-            f"{place} is copied", "copy", reads, writes, self.copy, busy, makes=["store_copy"]
-        )
+        copying = self.copy_to_spare
+        yield step(f"{place} is copied", "copy", reads, writes, copying, busy, makes=["store_copy"])
         yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.give_up, busy)
         yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
-        for broker, copy in self.copies.items():
+        for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control", *self.world.batch_variables)
             up = {**self.removal_condition(broker), broker: is_up}
             clear = partial(self.delete_old_copy, broker)
@@ -532,7 +532,7 @@ class _SelfHealing(_Removal):
                 outcomes.append(done(label, (healing, installed), calls))
         return outcomes
 
-    def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
+    def copy_to_spare(self, held: Healing, *parts: Hashable) -> Outcomes:
         """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
         holders = self._copy_sources(held, parts)
         copies, _ = halves_by_broker(self.world.brokers, parts)
@@ -592,7 +592,7 @@ class _Retention(_Removal):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that remove an expired segment, in the order in which they happen."""
-        place, own, slots = self.place, self.own, self.world.batch_variables
+        place, own, slots = self.place, self.own_variables, self.world.batch_variables
         listed, busy = (*own, "control", "expired"), self.when_busy(Expiring)
         yield step(
             f"{place} expires",
@@ -606,7 +606,7 @@ class _Retention(_Removal):
         title = f"{place} is delisted"
         read = (*listed, *slots)
         yield step(title, "delist", read, listed, self.delist, busy, makes=["delete_segment"])
-        for broker, copy in self.copies.items():
+        for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control")
             up = {**self.removal_condition(broker), broker: is_up}
             remove = partial(self.remove_copy, broker)

@@ -50,7 +50,7 @@ Acked = frozenset[int]
 
 
 def with_ack(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Return `pending` with `owner` (a frontend, or None) awaiting the ack of record `place`."""
+    """Return `pending` with the ack of record `place` addressed to `owner`, or removed if None."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 

@@ -298,6 +298,7 @@ def _fence_text(segment_id: SegmentId, sent_at: Millis | None) -> str:
 
 
 def _span_text(segment: Segment) -> str:
+    """Format a segment's state and offsets, as in `sealed from 0 to 2`."""
     end = "" if segment.length is None else f" to {segment.start_offset + segment.length}"
     return f"{segment.state.value} from {segment.start_offset}{end}"
 
@@ -423,6 +424,7 @@ def _format_reshape(work: Reshaping) -> str:
 
 
 def _format_copy_name(name: str) -> str:
+    """Format the variable name `b1.s0` as `s0 at b1`."""
     broker, _, segment = name.partition(".")
     return f"{segment} at {broker}"
 

@@ -647,7 +647,7 @@ def can_lose_answers(world: World) -> bool:
 
 
 def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
-    """Return how many commands were applied although their callers got an indefinite refusal."""
+    """Return how many commands were applied although their callers never learned the outcome."""
     listed = whole(catalog_of(view))
     heard = (each for slot in slots if slot is not None for each in slot.heard)
     return sum(

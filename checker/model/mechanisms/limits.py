@@ -118,7 +118,7 @@ def no_read_is_left(*readings: Reading) -> bool:
 
 
 def no_overlapping_read_is_left(*reads: Reads) -> bool:
-    """Return whether each given budget of concurrent reads is used up, with none under way."""
+    """Return whether frontends whose reads may overlap have used up and finished all of them."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 

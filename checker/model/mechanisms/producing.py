@@ -58,7 +58,7 @@ def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str,
     """
     for slot, records in world.records.items():
         batch = BatchSteps(world, rules, slot, records)
-        yield batch.told, batch.hits_segment_bound
+        yield batch.plan_reads, batch.hits_segment_bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class BatchSteps:
         return self.slot.partition(".")[0]
 
     @property
-    def told(self) -> tuple[str, ...]:
+    def plan_reads(self) -> tuple[str, ...]:
         """The names of the state variables that are read to open a segment for this batch."""
         number = int(self.slot.partition(".")[2])
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
@@ -88,15 +88,15 @@ class BatchSteps:
         both, told = (name, slot), (name, slot, "control")
         if self.world.is_reshaped:
             yield step(
-                f"{slot} is sent", "send", self.told, told, self.register, is_free, makes=PLAN
+                f"{slot} is sent", "send", self.plan_reads, told, self.register, is_free, makes=PLAN
             )
         else:
-            alone = tuple(part for part in self.told if part != "control")
+            alone = tuple(part for part in self.plan_reads if part != "control")
             yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
             yield step(
                 f"{slot} opens a segment",
                 "open",
-                self.told,
+                self.plan_reads,
                 told,
                 self.register,
                 is_free,
@@ -113,7 +113,9 @@ class BatchSteps:
                 rule = self.open_unheard
                 opens = f"{slot} opens unheard"
                 makes = unanswered_names(*PLAN)
-                yield fault(opens, "open unheard", self.told, written, rule, is_free, makes=makes)
+                yield fault(
+                    opens, "open unheard", self.plan_reads, written, rule, is_free, makes=makes
+                )
         if not self.world.has_brokers:
             yield from append_steps(self.world, self.rules, slot)
         if self.world.may(FaultKind.LOSS):
@@ -203,7 +205,7 @@ class BatchSteps:
         return [done(label, (heard, fate), calls)]
 
     def time_out(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a batch held for its segment's seal, if the rules let the wait end."""
+        """[ROL-42] Fail a batch that waits for its segment's seal, once the wait has timed out."""
         waits = self._awaits_fence(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()
@@ -219,7 +221,10 @@ class BatchSteps:
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
-        """Return whether a held batch may now retry, or a new one has all `earlier` ones begun."""
+        """Return whether the frontend may plan the batch now.
+
+        A new batch waits until the `earlier` ones have begun, and a held one until it is released.
+        """
         if isinstance(slot, Held):
             is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))

@@ -86,10 +86,9 @@ def roll_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-42] Yield the liveness goal that no batch waits for ever for its segment's seal.
+    """[ROL-42] Yield the goal that no batch waits for ever for its segment's seal.
 
-    A batch waits if it was refused because of its frontend's own fence. That happens at most once
-    to each batch.
+    A batch waits, at most once, if its frontend's own fence made the segment refuse it.
     """
     sentence = "It is planned again or failed once its fence is answered or its window ends. (P4)"
     yield _inevitable_goal(
@@ -98,11 +97,7 @@ def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def refresh_goals(world: World) -> Iterator[ProgressGoal]:
-    """[RFR-30, RFR-32] Yield the liveness goals of frontends that refresh their views.
-
-    Each frontend eventually stops writing to a sealed segment, and eventually learns its range's
-    end.
-    """
+    """[RFR-30, RFR-32] Yield the goals that frontends drop sealed heads and learn range ends."""
     for name in world.readers:
         yield _inevitable_goal(
             f"{name}_leaves_a_stale_head_at_last",
@@ -130,10 +125,7 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def reshape_goals(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39, RNG-15] Yield liveness goals, such as the completion of a split or a merge.
-
-    A segment that was fenced for one is eventually sealed, and a refused split is retried.
-    """
+    """[ROL-39, RNG-15] Yield the goals that fenced heads get sealed, and splits or merges end."""
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
     goal = "a_closed_head_is_recorded_at_last"

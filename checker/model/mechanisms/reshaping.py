@@ -39,7 +39,7 @@ Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
 
 
 def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps of every split and merge, and a coordinator's heal step if `is_healed`."""
+    """Yield the steps of splits and merges, and of any coordinator that seals heads left fenced."""
     for name, parents in world.reshapers:
         yield from _ReshapeSteps(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:

@@ -21,7 +21,7 @@ PAST = Millis(-1)
 
 
 def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
-    """Return whether a segment may expire: true unless it is the last that the view lists."""
+    """Return whether a segment may expire under the rule that the last listed one is kept."""
     return topic_listing(front.view)[-1][0] != segment_id
 
 

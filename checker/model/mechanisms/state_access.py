@@ -214,7 +214,7 @@ class SearchedState(Queries):
         return [each for each in slots if isinstance(each, Acknowledged)]
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
-        """Return the acknowledged batches by range, each range with all expired batches too."""
+        """Return the acknowledged batches by range. Expired ones are added to every range."""
         slots = [self.parts[name] for name in self.layout.slots]
         expired = tuple([each for each in slots if isinstance(each, Expired)])  # of the one range
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
@@ -241,7 +241,7 @@ class SearchedState(Queries):
             yield batch, _queue_at(self.plane, self.parts["logs"], position)
 
     def changed_queues(self) -> Iterator[tuple[None, Queue, Queue]]:
-        """Yield None and each key's records before and after the step, changed or not."""
+        """Yield (None, queue before, queue after) for every key, as any may have changed."""
         old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.parts))
         for position in map(Position, range(listed_ranges(self.plane)[0][1].keyspace_size)):
             yield None, _queue_at(*old, position), _queue_at(*new, position)

@@ -59,7 +59,10 @@ class LogSlot:
         return held or Copies(Log(start), Log(start))
 
     def with_copies(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """Return this variable's new value: `copies`, or the map `held` with the primary's log."""
+        """Return `held`, the value of this variable, updated with a segment's new copies.
+
+        A variable that holds all segments keeps only the primary's log.
+        """
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
@@ -117,7 +120,7 @@ class _PrimaryAppend:
         return [self._append_outcome(self._trace_label(slot, reply), slot, reply, held, stored)]
 
     def store_alone(self, slot: Sent, held: Hashable) -> Outcomes:
-        """Store the batch at the primary only; no outcome if any copy is fenced."""
+        """Return the outcome in which only the primary stores the batch, if no copy is fenced."""
         copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         if copies.majority.fenced or isinstance(reply, Sealed):
@@ -125,6 +128,7 @@ class _PrimaryAppend:
         return self._no_quorum_outcomes(slot, held, Copies(primary, copies.majority))
 
     def _no_quorum_outcomes(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
+        """Return the outcome in which a batch reaches the primary, but fails without a majority."""
         where = self.world.segment_name(slot.dispatch.segment_id)
         label = f"{self.slot} reaches the primary of {where} and no majority"
         return [self._append_outcome(label, slot, NO_QUORUM, held, copies)]
@@ -132,6 +136,7 @@ class _PrimaryAppend:
     def _append_outcome(
         self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
     ) -> Outcome:
+        """Return the outcome in which the stores hold `copies`, and `reply` is on its way back."""
         answered = Answered(slot.dispatch, reply, slot.is_again)
         stored = self.place.with_copies(held, slot.dispatch.segment_id, copies)
         calls = Recorder(self.rules, self.slot.partition(".")[0])

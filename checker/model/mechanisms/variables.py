@@ -301,11 +301,7 @@ class Reader:
 def halves_by_broker(
     brokers: tuple[Broker, ...], values: tuple[Any, ...]
 ) -> tuple[dict[Broker, Any], dict[Broker, Any]]:
-    """Split `values` into two halves, and return each half as a dict keyed by broker.
-
-    For example, the first half has each broker's copy of a segment, and the second says whether
-    each broker is up.
-    """
+    """Split `values`, such as all copies and then all up flags, into two dicts keyed by broker."""
     first, second = values[: len(brokers)], values[len(brokers) :]
     return dict(zip(brokers, first, strict=True)), dict(zip(brokers, second, strict=True))
 

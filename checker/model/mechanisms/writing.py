@@ -207,7 +207,7 @@ class _TopicChanges:
         return self._seal_and_reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-22] Delist each expirable segment, once with and once without its copies."""
+        """[HEA-22] Yield two outcomes for each segment that may expire: its copies go, or stay."""
         for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
@@ -220,7 +220,7 @@ class _TopicChanges:
             yield done(label, after, calls)
 
     def fail_over(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-10] Yield an outcome per head: it is sealed after its last acknowledged record."""
+        """[HEA-10] Yield for each head the outcome of sealing it after its acknowledged records."""
         for head in _heads_of(topic.view):
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])

@@ -147,10 +147,9 @@ def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
-    """Return the step, which also reads the state variables `parts` if it can affect consumers.
+    """Return the step with `parts` added to its reads, if it appends or writes the control plane.
 
-    Such a step stores records, or changes the control plane. The invariants need these variables to
-    check it.
+    The invariants need these state variables to check such a step.
     """
     if "control" not in step.writes and step.rule_name != "append":
         return step

@@ -358,13 +358,16 @@ def is_scripted(name: str) -> bool:
 
 
 def is_one_run(name: str) -> bool:
-    """Return whether a name refers to a script with `steps`."""
+    """Return whether the named scope has only one run, because its script lists every step."""
     world = settings_named(name)
     return bool(world and world.script and world.script.steps)
 
 
 def is_fixed_script(name: str) -> bool:
-    """Return whether a scope's name refers to a fixed script (not an open one) without repairs."""
+    """Return whether the named scope runs a fixed list of acts, and has no repairs.
+
+    It is False for an open search (`acts=N`), and for a script that lists every step.
+    """
     world = settings_named(name)
     return bool(world and world.script and not (world.script.is_open or parse_name(name).repairs))
 
@@ -440,10 +443,9 @@ def _with_budget(world: World, name: str, number: int) -> World | None:
 
 
 def _record_keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
-    """Return exactly `count` record keys: those of `keys`, cut short or extended.
+    """Return `keys` cut or extended to `count` record keys.
 
-    Each added key is the next position of the keyspace, which has `positions` positions and wraps
-    around.
+    Each added key is the next position in a keyspace of size `positions`, wrapping around.
     """
     last = int(keys[-1]) if keys else 0
     further = (str((last + step) % positions) for step in range(1, count + 1))

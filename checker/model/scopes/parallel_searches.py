@@ -90,7 +90,7 @@ class Searches(ExitStack):
 
     @cached_property
     def _recording_cache(self) -> VerdictCache | None:
-        """The cache or None; the first access prunes it and starts to record calls."""
+        """The verdict cache, if any. The first access prunes it and starts to trace calls."""
         if self._verdict_cache is not None:
             prune_verdicts()
             self.enter_context(self._verdict_cache.recording_calls())
@@ -125,9 +125,9 @@ class Searches(ExitStack):
         return stored
 
     def _is_unaffected(self, job: Job) -> bool:
-        """Return whether the job's group has been searched, and ran no function edited since.
+        """Return whether the last search of the job's group ran no function that was edited since.
 
-        Its report may be out of date all the same, for example after the edit of a constant.
+        Its report may still be out of date, for example after the edit of a constant.
         """
         return self._verdict_cache is not None and self._verdict_cache.are_calls_unchanged(
             job.batch

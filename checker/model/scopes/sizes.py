@@ -33,7 +33,10 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
 
 
 def depth_mismatch_text(scope: Scope, report: Report) -> str:
-    """Name the first depth whose state count differs from a usable `layers.txt` entry, or ""."""
+    """Describe the first depth at which a search's state count differs from the recorded one.
+
+    The result is empty if none differs, or if `layers.txt` has no valid counts for the scope.
+    """
     recorded = recorded_layers(scope)
     for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
         if recorded and old != new:
