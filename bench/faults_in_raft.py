@@ -9,7 +9,7 @@ import sys
 from collections import Counter
 
 from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.defects.seeding import Defect, judged_by, names_of
+from malachi_model.checker.model.defects.seeding import Defect, judged_by, law_names_of
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import parse_name, scope_entry, settings_named
@@ -33,7 +33,7 @@ def noticed(fault: Defect) -> tuple[Scope, str] | None:
     """The first of those scopes in which an invariant breaks, and that invariant."""
     for scope in defaults_for(fault):
         model = fault.put_into(scope.name)
-        trace = search(judged_by(model, names_of(model))).trace
+        trace = search(judged_by(model, law_names_of(model))).trace
         if trace is not None:
             return scope, trace.law.name
     return None

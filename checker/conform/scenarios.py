@@ -21,7 +21,7 @@ from malachi_model.checker.model.calls.recorded_calls import write_reply as writ
 from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.model.cases.call_cases import begun as case_begun
+from malachi_model.checker.model.cases.call_cases import new_call_run
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.machine import MadeCall, encode_args, parse_open_options
@@ -91,7 +91,7 @@ def scenario_of_case(name: str, case: CallCase) -> Scenario:
 
     Raises MalformedError for a step that is not a call of the protocol.
     """
-    run = case_begun(case)
+    run = new_call_run(case)
     run.caller.is_shown = False
     begun, called = run.caller.machine.world, run.calls()
     heading = case.heading

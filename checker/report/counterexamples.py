@@ -109,13 +109,13 @@ class SavedTrace:
 
 def save_trace(folder: Path, kept: SavedTrace) -> None:
     """Write a counterexample to a folder in each file format that applies to it."""
-    from malachi_model.checker.model.cases.case_files import written  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(kept.name.split(" ", 1)[0])
     case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
-    write_file(folder / f"{stem}.toml", written(case), parents=True)
+    write_file(folder / f"{stem}.toml", case_to_toml(case), parents=True)
     exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
     save_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
 

@@ -34,7 +34,7 @@ from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.spec.clauses import clause_of
 from tests.support.conformance import Wired, claim, run_all
 
@@ -249,7 +249,7 @@ def test_a_walk_reads_back_from_the_case_that_it_is_written_as(profile: Profile)
     bench = reference()
     bench.keep_lines = True
 
-    back = of_text(scenario.id, written(case_of(scenario, scenario.steps)))
+    back = of_text(scenario.id, case_to_toml(case_of(scenario, scenario.steps)))
 
     before = bench.play(scenario, scenario.steps, "L3")
     after = bench.play(back, back.steps, "L3")
@@ -305,7 +305,7 @@ def test_a_walk_may_be_kept_as_a_transcript() -> None:
 
 def test_files_and_folders_are_read_as_scenarios(tmp_path: Path) -> None:
     scenario = walk("core", 0)
-    (tmp_path / "one.toml").write_text(written(case_of(scenario, scenario.steps)))
+    (tmp_path / "one.toml").write_text(case_to_toml(case_of(scenario, scenario.steps)))
     (tmp_path / "bad").mkdir()
 
     found: list[Scenario] = list(read_scenarios([tmp_path, min(TRACES.rglob("*.jsonl"))]))

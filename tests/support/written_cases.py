@@ -4,7 +4,7 @@ from unittest.mock import Mock, patch
 from xml.etree import ElementTree as ET
 
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import parse, written
+from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import case_model, case_of
@@ -32,7 +32,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     """
     scope = scope_named(world.scope)
     assert scope is not None
-    case = parse(written(case_of(trace, world, scope.show, "case")))
+    case = parse(case_to_toml(case_of(trace, world, scope.show, "case")))
     scene = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
     assert faults_of(sequence_mermaid(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own

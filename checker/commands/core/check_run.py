@@ -116,12 +116,12 @@ def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
 
 def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes without the named invariants. Raises an error for an unknown name."""
-    from malachi_model.checker.model.defects.seeding import build_skipping, names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
     known = set(all_invariants())
     if not known.issuperset(laws):
-        known.update(*(names_of(scope.build()) for scope in scopes))
+        known.update(*(law_names_of(scope.build()) for scope in scopes))
     for law in laws:
         if law not in known:
             raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")

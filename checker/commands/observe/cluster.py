@@ -578,7 +578,7 @@ def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -
             return {"case": None}
         case = shown
     path = asked.out / f"{name}-{run.schedule.seed}.toml"
-    output.write_file(path, case_files.written(case), parents=True)
+    output.write_file(path, case_files.case_to_toml(case), parents=True)
     return content | {"case": str(path)}
 
 

@@ -16,7 +16,7 @@ import click
 
 from malachi_model.checker.commands.options import int_option, repair_options
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.case_files import CaseError, load_case, written
+from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope
@@ -115,7 +115,7 @@ def link_to(what: str) -> links.Link:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
-    return links.Link(case=links.pack(written(case)))
+    return links.Link(case=links.pack(case_to_toml(case)))
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:

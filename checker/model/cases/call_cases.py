@@ -253,10 +253,10 @@ ERRORS = (
 
 def run_call_case(case: case_types.CallCase) -> CaseResult:
     """Run a case of calls, checking the invariants after each; raise MalformedError if invalid."""
-    return begun(case, keeps_states=False).result()
+    return new_call_run(case, keeps_states=False).result()
 
 
-def begun(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
+def new_call_run(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
     names = checked_invariants()
     if case.breaks is not None and case.breaks.law not in names:

@@ -333,7 +333,7 @@ def reject_unknown_keys(term: dict[str, terms.Term], known: Iterable[str], name:
 BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 
-def written(case: Case) -> str:
+def case_to_toml(case: Case) -> str:
     """Serialize a case as the TOML text of a case file."""
     return "\n".join(_case_lines(case)) + "\n"
 

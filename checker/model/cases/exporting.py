@@ -9,7 +9,7 @@ from json import dumps
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_files
-from malachi_model.checker.model.cases.call_cases import begun, run_call_case
+from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
 from malachi_model.checker.model.cases.counterexample_calls import has_ring_changed, transcript_of
 from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
@@ -153,7 +153,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
         if made.departs_at is not None:  # later steps would script answers that no longer fit
             taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
-        text = case_files.written(cut_at_violation(made.as_case(Heading(name, about))))
+        text = case_files.case_to_toml(cut_at_violation(made.as_case(Heading(name, about))))
         return replace(exported, case=text)
     return exported
 
@@ -174,7 +174,7 @@ def export_case(case: Case) -> ExportedRun:
         run = new_scope_run(case)
         run.result()
         return export_trace(run.model, run.trace(), heading.name, heading.about)
-    made = begun(case)
+    made = new_call_run(case)
     result = made.result()
     states: Sequence[State] = made.states
     phrases = [taken.said for taken in result.taken]

@@ -21,7 +21,7 @@ CITED = re.compile(r"^\[[^]]+\] ")
 """Matches the clause ids that a docstring begins with."""
 
 
-def world_with(
+def model_with(
     scope: str,
     changes: Changes,
     *,
@@ -61,7 +61,7 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
 def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
     """Build a model, and remove the named invariants and progress goals from it."""
     model = build()
-    judged = judged_by(model, names_of(model) - {*laws})
+    judged = judged_by(model, law_names_of(model) - {*laws})
     return replace(judged, goals=model.goals, limits=model.limits)
 
 
@@ -77,7 +77,7 @@ def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
     return (*model.laws, *model.step_laws, *model.progress)
 
 
-def names_of(model: Model) -> frozenset[str]:
+def law_names_of(model: Model) -> frozenset[str]:
     """Return the names of a model's invariants and progress goals."""
     return frozenset(law.name for law in all_checks(model))
 
@@ -128,7 +128,7 @@ class Defect:
 
     def put_into(self, scope: str) -> Model:
         """Return the given scope's model with this defect in it, checked by all its invariants."""
-        return world_with(scope, self.changes, findings=tolerated_findings(scope))
+        return model_with(scope, self.changes, findings=tolerated_findings(scope))
 
 
 SEEDED: list[Defect] = []

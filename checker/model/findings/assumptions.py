@@ -11,7 +11,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.rules import Appending
 from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.defects.seeding import judged_by, world_with
+from malachi_model.checker.model.defects.seeding import judged_by, model_with
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.mechanisms.stepping import relabel
@@ -240,7 +240,7 @@ def model_without_assumption(entry: Mapping[str, Any]) -> Model:
         return finding.build()
     changes = {rule: FUNCTIONS[name] for rule, name in entry.get("functions", {}).items()}
     law = entry.get("law", "")
-    model = world_with(entry["scope"], changes, tempting=law)
+    model = model_with(entry["scope"], changes, tempting=law)
     if "surroundings" in entry:
         model = FUNCTIONS[entry["surroundings"]](model)
     return judged_by(model, {law}) if law else model

@@ -11,7 +11,7 @@ from functools import cache, partial, wraps
 from typing import Any, Literal
 
 from malachi_model.checker.model.calls.rules import Changes
-from malachi_model.checker.model.defects.seeding import judged_by, names_of, world_with
+from malachi_model.checker.model.defects.seeding import judged_by, law_names_of, model_with
 from malachi_model.checker.model.findings import remedies
 from malachi_model.checker.model.mechanisms import rule_variants
 from malachi_model.checker.model.scopes.naming import mode_of
@@ -141,7 +141,7 @@ def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
     """Build a variant of a scope's model that also checks the invariant `law`, and has no goals."""
-    model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
+    model = model_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
 
@@ -230,7 +230,7 @@ def remedy_scopes(finding: Finding) -> tuple[str, ...]:
     return () if finding.remedy is None else (finding.scope, *finding.remedy.elsewhere)
 
 
-def closing(finding: Finding) -> Model:
+def remedied_model(finding: Finding) -> Model:
     """Return a finding's model with its remedy applied, checking only the finding's invariant."""
     assert finding.remedy is not None, f"{finding.name} has a remedy"
     return judged_by(finding.remedy.build(finding.scope), {finding.law})
@@ -241,7 +241,7 @@ def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
-    kept = search(judged_by(model, names_of(model) - known))
+    kept = search(judged_by(model, law_names_of(model) - known))
     if kept.stopped_by is not None:
         return None
     problems = list(unexpected_results(finding, scope, kept))

@@ -53,7 +53,7 @@ def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of 
     if version.overlay is None:
         model = finding.build()
     elif version.is_remedied and finding.remedy.rule == version.finding.remedy.rule:
-        model = version["closing"](finding)
+        model = version["remedied_model"](finding)
     else:
         changes = version.defect.changes if version.defect else version.finding.remedy.functions
         whole = finding.remedy.without(finding.scope, **changes)
@@ -70,7 +70,7 @@ def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # no
     """
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
-            model = version["world_with"](finding.scope, {}, tempting=finding.law)
+            model = version["model_with"](finding.scope, {}, tempting=finding.law)
             if any(each.name == finding.law for each in all_laws_as_broken(model)):
                 yield version["judged_by"](model, {finding.law})
 

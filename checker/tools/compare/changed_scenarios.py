@@ -330,7 +330,7 @@ def case_texts(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) 
         case = writer["case_of"](scenario, steps)
     except writer["UnwritableError"]:
         return [None, None]
-    text = str(writer["written"](case))
+    text = str(writer["case_to_toml"](case))
     return [text if each.overlay else with_expected_reply(each, text) for each in pair]
 
 
@@ -338,9 +338,9 @@ def with_expected_reply(version: SpecVersion, text: str) -> str:
     """Make a case's last step expect this version's reply; keep the text if it cannot run."""
     try:
         case = version["parse"](text)
-        run = version["begun"](case)
+        run = version["new_call_run"](case)
         run.result()
         last = replace(case.steps[-1], expected={"reply": run.caller.called[-1].shown})
-        return str(version["written"](replace(case, steps=(*case.steps[:-1], last))))
+        return str(version["case_to_toml"](replace(case, steps=(*case.steps[:-1], last))))
     except Exception:  # noqa: BLE001 - that version cannot run it, so it expects nothing
         return text

@@ -6,7 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.phrases import with_short_ids
 from malachi_model.checker.model.cases import case_types, scope_cases
-from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, ScopeStep
 from malachi_model.checker.model.cases.scope_cases import CaseModel, ScopeRun
 from malachi_model.checker.search.explore import Options, search
@@ -223,7 +223,11 @@ def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results
     if world is None or not case.steps:
         return results.VersionEnding(None, laws)
     if version.finding is not None:  # such a case is judged by the finding's law alone
-        alone = version["closing"](version.finding) if world.remedy else version.finding.build()
+        alone = (
+            version["remedied_model"](version.finding) if world.remedy else version.finding.build()
+        )
         broken = ScopeRun(case, CaseModel(alone, stage.show)).result().broken
     breaks = Breaks(broken[0].law, broken[0].step) if broken and broken[0].step else None
-    return results.VersionEnding(None, laws, written(replace(case, world=world, breaks=breaks)))
+    return results.VersionEnding(
+        None, laws, case_to_toml(replace(case, world=world, breaks=breaks))
+    )

@@ -40,8 +40,8 @@ NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
     "SCOPES scope_named repaired_scope is_scripted": "model.scopes.scopes",
     "defect_named": "model.defects.defects",
-    "FINDINGS finding_named closing": "model.findings.findings",
-    "judged_by world_with": "model.defects.seeding",
+    "FINDINGS finding_named remedied_model": "model.findings.findings",
+    "judged_by model_with": "model.defects.seeding",
     "owner_of": "model.mechanisms.stepping",
     "_play forget_steps": "model.cluster.stepping world.clients.steps",
     "Bench": "conform.suite_run",
@@ -52,13 +52,20 @@ MODULES = {
     "calls_of": "conform.ways",
     "walk of_text case_of UnwritableError": "conform.scenarios conform.walks",
     "PROFILES": "model.calls.calls model.calls.operations",
-    "parse written": "model.cases.case_files",
-    "begun": "model.cases.call_cases",
+    "parse case_to_toml": "model.cases.case_files",
+    "new_call_run": "model.cases.call_cases",
 }
 """For each name that is looked up in a version, the `checker` modules that may define it.
 
 Their former names, which `moved.txt` lists, are tried too.
 """
+FORMER_NAMES = {
+    "case_to_toml": "written",
+    "model_with": "world_with",
+    "new_call_run": "begun",
+    "remedied_model": "closing",
+}
+"""What older versions call the functions of `MODULES` that were renamed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,8 +95,9 @@ class SpecVersion:
         for each in (full.partition(".")[2] for full in (*today, *former)):
             if (self.root / f"{each.replace('.', '/')}.py").is_file():
                 module = self.module(each)
-                if hasattr(module, name):
-                    return getattr(module, name)
+                for spelling in (name, FORMER_NAMES.get(name, name)):
+                    if hasattr(module, spelling):
+                        return getattr(module, spelling)
         said = f"{self.name} has no {name} in checker.{modules.split()[0]}"
         raise CommandError(f"{said}: this program is too old or too new to compare it")
 

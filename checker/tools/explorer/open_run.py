@@ -7,7 +7,7 @@ from difflib import SequenceMatcher
 
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
-from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording
 from malachi_model.checker.model.defects.seeding import judged_by
@@ -243,7 +243,9 @@ class Walk:
         if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
             steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
-            return written(replace(self.stage.case, heading=heading, steps=steps, breaks=breaks))
+            return case_to_toml(
+                replace(self.stage.case, heading=heading, steps=steps, breaks=breaks)
+            )
         assert isinstance(self.stage, stages.ModelStepper), "there are two kinds"
         if breaks is not None and breaks.law not in self.stage.laws:
             # What never comes about is said of a whole run.
@@ -258,4 +260,4 @@ class Walk:
                 f"step {twins[0]} has the same words as another outcome, which a case would take"
                 " in its place: keep this run as a link"
             )
-        return written(replace(case, breaks=breaks))
+        return case_to_toml(replace(case, breaks=breaks))

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
-from malachi_model.checker.model.cases.case_files import parse, written
+from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import CallCase, Case, ScopeCase, Setup
 from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
@@ -250,7 +250,7 @@ def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
 def counterexample_case(found: Evidence, trace: Trace) -> str:
     """Return the counterexample of a defect, finding or assumption as the text of a case."""
     show = require_scope(found.scope).show
-    return written(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
+    return case_to_toml(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.harms import HARMS, witness_of
-from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, names_of
+from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, law_names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.scopes.counts import recorded_counts
@@ -159,7 +159,7 @@ def check_entry(entry: Necessity) -> NecessityResult:
     """
     model = FAULTS[entry.change].put_into(entry.scope)
     alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
-    rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
+    rest = search(judged_by(model, law_names_of(model) - {entry.law}), max_states=MOST_STATES)
     falls = alone.trace is not None
     others = None if rest.trace is None else rest.trace.law.name
     is_whole = rest.stopped_by is None
@@ -172,7 +172,7 @@ def find_entry(fault: Defect, scope: str) -> Necessity | None:
     Return None otherwise, or if the scope has more than `MOST_STATES` states.
     """
     model = fault.put_into(scope)
-    every = names_of(model)
+    every = law_names_of(model)
     first = search(judged_by(model, every), max_states=MOST_STATES).trace
     if first is None:
         return None

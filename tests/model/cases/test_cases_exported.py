@@ -8,8 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.core import check_run as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.case_files import load_case, parse
-from malachi_model.checker.model.cases.case_files import written as text_of
+from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
 from malachi_model.checker.model.cases.exporting import (
@@ -243,7 +242,7 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
 def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
     model = finding_named("F66").build()
     case = transcript_of(model, search(model).trace, "F66").as_case(Heading("F66"))
-    (tmp_path / "F66.toml").write_text(text_of(case), "utf-8")
+    (tmp_path / "F66.toml").write_text(case_to_toml(case), "utf-8")
 
     scenario = ["conform", "run", "--scenarios", str(tmp_path / "F66.toml")]
     assert run([*scenario, "--reference"]) == Exit.OK

@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import load_case, parse, written
+from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import CaseResult
 from malachi_model.checker.model.cases.exporting import export_case, export_trace
 from malachi_model.checker.model.findings.findings import finding_named
@@ -455,7 +455,7 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     steps, brokers, _ = STORIES_OF_HARM["a failover takes the shorter of two copies"]
     case = told(*steps, brokers=brokers).case
 
-    assert parse(written(case)) == case
+    assert parse(case_to_toml(case)) == case
     exported = export_case(case)
     assert exported.calls is None
     golden("run", exported.why_not)

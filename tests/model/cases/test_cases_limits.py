@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform import configuration
-from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml
 from tests.model.cases.test_cases_invariants import (
@@ -72,7 +72,9 @@ def test_the_story_of_a_step_names_the_position_of_each_new_key():
 def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path, capsys, golden):
     fence = call("store_fence", f"segment = {SEGMENT}")
     path = tmp_path / "case.toml"
-    path.write_text(written(told(produce("v"), fence, produce("w"), produce("x"), mode=mode).case))
+    path.write_text(
+        case_to_toml(told(produce("v"), fence, produce("w"), produce("x"), mode=mode).case)
+    )
 
     assert run(["run", str(path)]) == Exit.OK
     said = capsys.readouterr().out

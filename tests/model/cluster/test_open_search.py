@@ -16,7 +16,7 @@ from malachi_model.checker.model.cluster.scripts import kinds_of_acts
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES, HARMS
-from malachi_model.checker.model.defects.seeding import world_with
+from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES, hole_of
 from malachi_model.checker.model.scopes.counts import recorded_counts
@@ -164,7 +164,7 @@ def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name
 
 @pytest.mark.slow
 def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, capsys):
-    report = search(world_with("open-rolled:acts=2,faults=0", {}))
+    report = search(model_with("open-rolled:acts=2,faults=0", {}))
     begun = [each for each in report.trace.moves if each.step != "the start goes on"]
 
     assert len(begun) == 4
@@ -181,7 +181,7 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
     hole = hole_of(finding.name)
     others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
 
-    passed = search(world_with(finding.scope, {}, findings=[hole.name, "closed-head"]))
+    passed = search(model_with(finding.scope, {}, findings=[hole.name, "closed-head"]))
     repaired = search(
         scope_named(with_repairs(finding.scope, with_dependencies(hole.repairs))).build()
     )
@@ -189,13 +189,13 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
     assert (passed.verdict, hole.name in passed.but_for) == ("holds", True)
     assert (repaired.verdict, hole.name in repaired.but_for) == ("holds", False)
     if finding.name not in {"F65", "F72", "F81"}:  # they open a second hole with the same harm
-        assert search(world_with(finding.scope, {}, findings=others)).verdict == "broken"
+        assert search(model_with(finding.scope, {}, findings=others)).verdict == "broken"
 
 
 def test_a_breach_that_no_hole_explains_is_news():
     lost = {"append": lambda append, log, records: (log, append(log, records)[1])}
 
-    report = search(world_with("open-empty:acts=1", lost, findings=[each.name for each in CAUSES]))
+    report = search(model_with("open-empty:acts=1", lost, findings=[each.name for each in CAUSES]))
 
     assert report.trace.law.name == "no_acknowledged_record_is_lost"
 

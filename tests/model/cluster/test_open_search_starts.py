@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.defects.harms import HARMS
-from malachi_model.checker.model.defects.seeding import world_with
+from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.naming import tolerated_findings
 from malachi_model.checker.search.explore import search
@@ -200,7 +200,7 @@ def cursor_above_the_last_sealed_edge_is_pulled_back(
     ],
 )
 def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
-    report = search(world_with(start, {rule: defect}, findings=tolerated_findings(start)))
+    report = search(model_with(start, {rule: defect}, findings=tolerated_findings(start)))
 
     assert report.trace.law.name in HARMS
 
@@ -209,7 +209,7 @@ def test_a_defect_behind_a_hole_shows_in_the_count_of_that_hole():
     changes = {"replay_journal": replay_keeps_only_the_last_commit_of_a_group}
 
     report = search(
-        world_with("open-grouped", changes, findings=tolerated_findings("open-grouped"))
+        model_with("open-grouped", changes, findings=tolerated_findings("open-grouped"))
     )
 
     recorded = recorded_counts()["open-grouped"]["hole stale-replay"].judged

@@ -15,7 +15,7 @@ from malachi_model.checker.model.defects.seeding import (
     build_skipping,
     build_without_laws,
     judged_by,
-    names_of,
+    law_names_of,
 )
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
@@ -369,7 +369,7 @@ def test_no_hole_excuses_the_invariant_of_a_repair():
 
 
 def clauses_in(scope):
-    names = names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
+    names = law_names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
     return {OWNERS[clause_cited(OF_REPAIRS[each])] for each in names}
 
 

@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.seeding import judged_by, world_with
+from malachi_model.checker.model.defects.seeding import judged_by, model_with
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
 from malachi_model.checker.model.findings.holes import ASSUMED, CAUSES, Likelihood
@@ -29,7 +29,7 @@ def test_every_finding_has_one_line_in_causes_toml():
 )
 def test_a_cause_that_is_told_of_production_shows_in_its_mode(cause):
     first = finding_named(next(iter(cause.variants)))
-    model = world_with(first.scope, {}, tempting=first.law, is_raft=True)
+    model = model_with(first.scope, {}, tempting=first.law, is_raft=True)
 
     assert len(search(judged_by(model, {first.law})).trace.moves) <= first.steps
 

@@ -9,7 +9,7 @@ import pytest
 from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.shared_check import RecordSearch, ScopeSearch, SharedRun
-from malachi_model.checker.model.defects.seeding import world_with
+from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.observe.simulation.campaign import Campaign, ranges_of
 from malachi_model.checker.observe.simulation.implementations import LocalMember
@@ -74,13 +74,13 @@ def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
     ("name", "acts"), [("open-rolled:acts=2,faults=0", 2), ("open-pair:acts=2", 1), (SMALL, 2)]
 )
 def test_the_parts_give_the_counterexample_of_the_whole_in_whichever_order_they_end(name, acts):
-    whole = search(world_with(name, {}))
+    whole = search(model_with(name, {}))
 
-    parts = [search(Part(number, 3, acts).narrow(world_with(name, {}))) for number in (1, 2, 3)]
+    parts = [search(Part(number, 3, acts).narrow(model_with(name, {}))) for number in (1, 2, 3)]
 
     assert whole.trace is not None
     for order in (parts, parts[::-1]):
-        assert merge_broken_reports(world_with(name, {}), order).trace == whole.trace
+        assert merge_broken_reports(model_with(name, {}), order).trace == whole.trace
 
 
 @pytest.mark.slow
@@ -158,7 +158,7 @@ def test_a_worker_finds_a_defect_by_its_name():
 def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatch):
     strict = "open-rolled:acts=2,faults=0"
     named = check_run.scope_named
-    broken = replace(named(strict), build=lambda: world_with(strict, {}))
+    broken = replace(named(strict), build=lambda: model_with(strict, {}))
     monkeypatch.setattr(check_run, "scope_named", lambda it: broken if it == strict else named(it))
     arguments = ("check", LARGE, strict, "fencecore-1-1-1", "--workers=1")
 

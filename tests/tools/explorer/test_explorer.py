@@ -74,7 +74,7 @@ def verdict_when_saved(screen):
 def test_a_stored_case_plays_as_run_plays_it(path):
     case = load_case(path)
     is_of_world = isinstance(case, ScopeCase)
-    run = scope_cases.new_scope_run(case) if is_of_world else call_cases.begun(case)
+    run = scope_cases.new_scope_run(case) if is_of_world else call_cases.new_call_run(case)
     result = run.result()
 
     screen = look(link_to(str(path)), at=END)
