@@ -205,7 +205,7 @@ def _listed_segments(it: MismatchContext, sources: tuple[RangeId, ...]) -> list[
 
 
 def _past_edge_clauses(it: MismatchContext, sources: tuple[RangeId, ...], offset: int) -> Clauses:
-    """Yield RDG-6 if an unexpected record is at the offset where a sealed segment ends."""
+    """Yield RDG-6 if `offset` is where a sealed segment of the ranges `sources` ends."""
     if any(edge_of(each) == offset for each in _listed_segments(it, sources)):
         yield "RDG-6"
 

@@ -127,10 +127,7 @@ def reuse_expected(message: Message, due: DueFun | None) -> Message:
 
 
 def forbidden_request_message(asked: int, is_call: bool) -> str:
-    """Return the error message for an adapter that sent requests it may not send.
-
-    It sent either too many requests in one call, or a request between two calls.
-    """
+    """Return the error message for too many requests in a call, or for one outside any call."""
     if is_call:
         return f"asked for {asked:,} effects in one call"
     return "asked for an effect outside a call"

@@ -82,10 +82,10 @@ class AdapterSpec:
 
 
 def working_directory(argv: Sequence[str], folder: Path) -> Path | None:
-    """Return the working directory for a configuration file's command: the file's folder.
+    """Return the directory in which to run a configured command: the configuration's `folder`.
 
     For compatibility with older files, return None (the current directory) if the command names a
-    file that exists only there.
+    file that exists in the current directory but not in `folder`.
     """
     is_from_here = any(is_file(Path(each)) and not is_file(folder / each) for each in argv)
     return None if is_from_here else folder

@@ -66,7 +66,7 @@ def measure_coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]
 
 
 def exchanged_messages(scenario: Scenario) -> Iterator[Message]:
-    """Yield the messages exchanged when the reference plays a scenario."""
+    """Play a scenario on the reference, and yield the messages that were exchanged."""
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
     for _, message in bench.play(scenario, scenario.steps, "L2").lines:

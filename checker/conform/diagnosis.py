@@ -85,7 +85,10 @@ class CatchingScenario:
 
 
 def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> CatchingScenario | None:
-    """Return the scenario that catches a defective frontend soonest at the lowest level, if any."""
+    """Play the scenarios on a defective frontend, and return the one that catches it best, if any.
+
+    The lowest level wins, and then the fewest calls.
+    """
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]
@@ -125,7 +128,7 @@ def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, le
 def catching_scenarios(
     broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
 ) -> Iterator[CatchingScenario]:
-    """Yield every scenario that catches a defective frontend at a level."""
+    """Play the scenarios on a defective frontend, and yield each one that catches the defect."""
     for scenario in scenarios:
         played = bench.play(scenario, scenario.steps, level)
         if is_caught(broker, played):

@@ -220,7 +220,7 @@ def stall_before_empty(call: Run) -> Run:
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Read, but return nothing in a gap before an empty segment."""
         at = read_start_position(front, args)
-        if at is None or not is_before_empty(front, *at):
+        if at is None or not is_gap_before_empty_segment(front, *at):
             return call(front, args, effects)
         if "cursor" not in args:
             return front, Eof()
@@ -237,7 +237,7 @@ def read_start_position(front: Frontend, args: Arguments) -> tuple[RangeId, Offs
     return (sources[at.source], at.offset) if at.source < len(sources) else None
 
 
-def is_before_empty(front: Frontend, source: RangeId, offset: Offset) -> bool:
+def is_gap_before_empty_segment(front: Frontend, source: RangeId, offset: Offset) -> bool:
     """Return whether an offset is in a gap between segments and the next segment is empty."""
     listed = [one for _, one in segments_of(metadata_of(front.view, source.topic), source)]
     ends = [edge_of(segment) for segment in listed]

@@ -78,10 +78,7 @@ def maybe_newer_topics(held: View, read: View, world: Backend) -> list[TopicName
 def put_cache_keeping(
     topics: Iterable[TopicName], put_cache: Function, front: Frontend, view: View, unread: object
 ) -> object:
-    """[REP-2] Install a view read from the control plane, except for the given topics.
-
-    For these topics the frontend keeps its own metadata, because that is newer.
-    """
+    """[REP-2] Install a newly read view in a frontend, but keep its own metadata for `topics`."""
     for topic in topics:
         view = repairs.with_topic(view, front.view, topic)
     return put_cache(front, view, unread)
@@ -173,10 +170,7 @@ def produce_on_real_view(
 
 
 def ignore_refusals(inner: Function, front: Frontend, *given: object) -> object:
-    """[REP-4] Produce without using the knowledge of which segments have refused a batch.
-
-    This is how a frontend behaves that has the repair REP-4 but not REP-5.
-    """
+    """[REP-4] Produce as a frontend without REP-5 does, ignoring which segments refused a batch."""
     after, reply = inner(replace(front, closed=Map()), *given)
     return replace(after, closed=front.closed), reply
 

@@ -161,7 +161,7 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
 
 
 def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
-    """Return the known failure with a mismatch's cause, else one with a similar cause, or None.
+    """Return the known failure that covers a mismatch, or None.
 
     An entry without `scenarios` also matches if it names the general clause for the wrong field
     instead of the specific clause.

@@ -18,7 +18,7 @@ KEPT = 4096
 
 @lru_cache(KEPT)
 def command_log(view: View) -> LoggedView | None:
-    """Return a command log that produces a view, or None if no such log is found."""
+    """Return the commands that would build a view from scratch, or None if none are found."""
     log = LoggedView(view.ring, tuple(metadata_commands(merged(view))))
     return log if as_view(log) == view else None
 

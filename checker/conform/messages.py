@@ -143,7 +143,10 @@ def snapshot_message(number: int, broker: str) -> Message:
 def load_message(
     number: int, broker: str, front: Frontend, log: LoggedView | None = None
 ) -> Message:
-    """Return the message that puts a frontend into a state, with the view's `log` if given."""
+    """Return the message that puts the adapter's frontend `broker` into the state `front`.
+
+    `log` holds commands that build the view, for an adapter that cannot load one directly.
+    """
     told = {} if log is None else {"view": view.encode(log)}
     return {
         "type": "load",

@@ -276,11 +276,7 @@ def clause_naming_error(op: str, name: str) -> str:
 
 
 def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
-    """Return the id of the clause that governs an error among these replies of a call.
-
-    The replies are the expected and the observed ones. Return an empty string if there is no such
-    clause.
-    """
+    """Return the id of the clause for an error among a call's replies, or "" if there is none."""
     names = (each.name for each in replies if isinstance(each, Refusal))
     return next((found for name in names if (found := clause_naming_error(op, name))), "")
 

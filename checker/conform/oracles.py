@@ -61,10 +61,10 @@ class Oracles:
         self._asked.clear()
 
     def predict(self, asked: ways.CallInput, front: Frontend, world: Backend) -> ways.Behaviour:
-        """Run a call on the reference, using the adapter's hash results instead of `phash2`.
+        """Run a call on the reference, with hash results asked of the adapter instead of `phash2`.
 
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
-        UnaskedError if there is none.
+        UnaskedError if one is missing.
         """
         found, needed = self._ways(*asked, front, world)
         if self.ask is not None and any(self._refresh_answer(question) for question in needed):
@@ -78,7 +78,7 @@ class Oracles:
         return found, tuple(self._needed)
 
     def position_of(self, key: bytes | None, size: int) -> Position:
-        """Return the position of a key according to the implementation."""
+        """Return a key's position in a keyspace of `size`, by the tested frontend's own hash."""
         found: Position = self._hash_result((key, size))
         return found
 

@@ -175,7 +175,7 @@ def receive_result(line: Connection) -> ScenarioResult:
 def worker_loop(
     make: MakeBench, level: Level, shrink: bool, line: Connection
 ) -> None:  # args of a process
-    """Play each scenario received on `line` and send back its result, until `line` closes."""
+    """Play each scenario from the connection `line` and send back its result, until it closes."""
     set_worker_signals()
     bench = make()
     try:

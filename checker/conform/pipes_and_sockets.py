@@ -220,9 +220,9 @@ def ms_until(deadline: float) -> float:
 
 
 def parse_expected(line: bytes, due: channel.ExpectedMessage) -> Message:
-    """Parse a line; if it equals the expected message, return that very object.
+    """Parse a line, and return the expected message object itself if the two are equal.
 
-    This is skipped for a line with booleans, because Python treats 1 as equal to True.
+    A line with booleans always gives a new object, because Python treats 1 as equal to True.
     """
     message = parse_message(line)
     is_flagged = b"true" in line or b"false" in line

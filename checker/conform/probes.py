@@ -102,7 +102,7 @@ def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") 
     return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), hole)
 
 
-def _plane_probes() -> Iterator[RepairProbe]:
+def _control_plane_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to the control plane's command handling.
 
     In the mode `memory` the frontend applies commands itself, so its view shows whether it has
@@ -169,7 +169,7 @@ def probes() -> tuple[RepairProbe, ...]:
 
     Those for the control plane come first, because the others depend on their results.
     """
-    return (*_plane_probes(), *_view_probes(), *_call_probes())
+    return (*_control_plane_probes(), *_view_probes(), *_call_probes())
 
 
 Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]

@@ -57,7 +57,7 @@ class Walker:
         """Return True with probability 1/15."""
         return self.chance.randrange(15) == 0
 
-    def evenly(self) -> bool:
+    def half_the_time(self) -> bool:
         """Return True with probability 1/2."""
         return self.chance.randrange(2) == 0
 
@@ -235,7 +235,7 @@ class Walker:
         """Draw a command of the heal coordinator, which moves replicas and seals segments."""
         segment_id = self.draw_segment_id()
         length = vocabulary.Count(self.chance.randrange(4))
-        if self.evenly():
+        if self.half_the_time():
             return commands.SetSegmentReplicas(segment_id, self.draw_brokers())
         return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
 
@@ -247,10 +247,10 @@ class Walker:
     def draw_position(self, range_id: RangeId) -> CommittedPosition:
         """Pick a random cursor for a consumer: where it last stopped, the start, or anywhere."""
         last = self.cursors.get(range_id)
-        if last is not None and last != vocabulary.DONE and self.evenly():
+        if last is not None and last != vocabulary.DONE and self.half_the_time():
             found: CommittedPosition = last
             return found
-        if self.evenly():
+        if self.half_the_time():
             return vocabulary.START
         return vocabulary.Cursor(self.chance.randrange(3), self.draw_offset())
 

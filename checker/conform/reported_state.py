@@ -75,7 +75,7 @@ class StateReader:
         self._last: dict[str, tuple[bytes, object]] = {}
 
     def decode(self, term: Term, path: str = "state") -> dict[str, object]:
-        """Decode the reportable fields of a state. Raises MalformedError if it is invalid."""
+        """Decode the fields of a state that this adapter reports. Raises MalformedError."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():
@@ -83,7 +83,7 @@ class StateReader:
         return {name: self._decode_field(name, found[name], path) for name in self.names}
 
     def _decode_field(self, name: str, term: Term, path: str) -> object:
-        """Decode one field of the state, or reuse its last value if the text is the same."""
+        """Decode one field of the state, or reuse its last value if its JSON has not changed."""
         # Texts are compared, not terms: Python holds 1 for equal to true.
         text = to_json_bytes(term)
         last = self._last.get(name)

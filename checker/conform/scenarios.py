@@ -87,7 +87,7 @@ class Scenario:
 
 
 def scenario_of_case(name: str, case: CallCase) -> Scenario:
-    """Convert a parsed case file that lists calls to a scenario.
+    """Run a case's calls on the reference, and return them as a scenario.
 
     Raises MalformedError for a step that is not a call of the protocol.
     """
@@ -178,10 +178,7 @@ def shipped_scenario(name: str) -> Scenario:
 
 
 def profiles_in_name(name: str) -> tuple[Profile, ...]:
-    """Return a tuple of the profile that a scenario's name begins with, if there is one.
-
-    The tuple is empty for a scenario that mixes profiles.
-    """
+    """Return the profile that a scenario's name begins with, as a tuple of one or none."""
     return tuple(one for one in PROFILES if name.startswith(f"{one}-"))
 
 

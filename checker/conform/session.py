@@ -112,7 +112,7 @@ class AdapterSession:
         return None if found is None else replace(found, step=len(steps))
 
     def possible_frontends(self, broker: str) -> tuple[Frontend, ...]:
-        """Return the reference states that are consistent with a frontend's behaviour so far."""
+        """Return the states that a tested frontend may be in, judging by its behaviour so far."""
         return tuple(each.front for each in self._branches.get(broker, ()))
 
     def _reset(self) -> CallMismatch | None:
@@ -130,7 +130,7 @@ class AdapterSession:
         return self._number
 
     def _check_message(self, received: Message, kind: str, *names: str) -> None:
-        """Raise MalformedError unless a message has type `kind`, the last id and fields `names`."""
+        """Raise MalformedError unless a message answers the last one, with this type and fields."""
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
         messages.check_fields(received, "id", *names)
@@ -214,10 +214,9 @@ class AdapterSession:
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
     def _record_holes(self, broker: str) -> None:
-        """Record in `holes` whether each hole is closed, if all possible states agree on that.
+        """Record each hole as open or closed once all possible states of a frontend agree on it.
 
-        They agree if the hole is closed in all of them, or open in all. The states then stop
-        tracking it.
+        The states then stop tracking that hole. A hole that was once seen open stays open.
         """
         branches = self._branches.get(broker, ())
         if not any(each.holes for each in branches):

@@ -149,7 +149,7 @@ def fill_views(
 
 @Memoized
 def views_as_logs(args: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the arguments with each view replaced by a log that produces it, or else by None."""
+    """Return a call's arguments with each view replaced by its `command_log`, which may be None."""
     return {
         name: command_log(each) if isinstance(each, View) else each for name, each in args.items()
     }

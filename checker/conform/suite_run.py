@@ -127,7 +127,10 @@ class Bench:
         return self._ensure_started()[0]
 
     def detect_repairs(self, level: Level) -> ProbeResults:
-        """Find out and cache which repairs the frontend has, so that later scenarios allow them."""
+        """Play the probes, only the first time, and return which repairs the frontend has.
+
+        Scenarios that are played afterwards allow these repairs.
+        """
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
             """Play a probe at level L1 or higher, and return its mismatch or None."""
@@ -241,9 +244,10 @@ def start_error(error: ChannelError, complaints: bytes) -> StartError:
 def run_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
 ) -> ScenarioResult:
-    """Play a scenario, or its realistic form if the adapter needs it; rerun and shrink failures.
+    """Play a scenario and return its result, after rerunning and optionally shrinking a failure.
 
-    Raises StartError if no adapter can be started for it.
+    Unrealistic inputs may be left out for an adapter that does not declare `defensive`. Raises
+    StartError if no adapter can be started.
     """
     began = time.monotonic()
     with suppress(ChannelError):  # the trial reports it
@@ -415,10 +419,7 @@ class Trial:
 def without_failing_step(
     steps: tuple[Step, ...], found: CallMismatch, *, is_op_left_out: bool = False
 ) -> tuple[Step, ...]:
-    """Return the steps without the failing one.
-
-    With `is_op_left_out`, also remove all later calls of the same function.
-    """
+    """Drop the failing step, and with `is_op_left_out` all later calls of the same function."""
     rest = steps[found.step + 1 :]
     if is_op_left_out:
         rest = tuple(

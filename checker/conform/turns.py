@@ -133,10 +133,10 @@ class CallChecker:
         if messages.is_fetch(message):
             return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
-        return answer_message(message["id"], self._encoded_answer(kind, asked))
+        return answer_message(message["id"], self._check_and_answer(kind, asked))
 
-    def _encoded_answer(self, kind: Kind, effect: Effect) -> Term:
-        """Return the answer to an adapter's request, encoded for the protocol."""
+    def _check_and_answer(self, kind: Kind, effect: Effect) -> Term:
+        """Check an adapter's request, and return the answer to it, encoded for the protocol."""
         return environment.ANSWERS[kind].encode(
             self._with_logged_view(self._answer_to(kind, effect))
         )
@@ -178,9 +178,9 @@ class CallChecker:
         return self._answer_to(kind, effect)
 
     def _is_optional(self, effect: Effect) -> bool:
-        """Return whether this extra request is allowed; any is, if arguments have wrong types.
+        """Return whether the adapter may send this request although the reference does not.
 
-        Then only the result of the call is checked.
+        Extra reads of the range are allowed, and any request if the arguments have wrong types.
         """
         if not self._is_typed:
             return True
@@ -400,10 +400,7 @@ def reordered_behaviours(
 
 
 def check_message_id(message: messages.Message, number: int) -> None:
-    """Raise MalformedError unless a message has the id `number`.
-
-    An id of True is rejected explicitly, because Python treats it as equal to 1.
-    """
+    """Raise MalformedError unless a message has the id `number`. True does not count as 1."""
     if message["id"] != number or message["id"] is True:
         said = f"the id is {describe(message['id'])}, and that of the message was {number}"
         raise MalformedError(said)

@@ -100,7 +100,7 @@ def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...
     chance, steps = walker.chance, walker.steps
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of_walk(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
-    if walker.evenly():
+    if walker.half_the_time():
         add_topic_history(walker)
     for broker in ("f1", "f2")[: chance.choice((1, 1, 2))]:
         walker.add_step(BrokerCall(broker, "open", walker.draw_options()))
@@ -133,7 +133,7 @@ def add_topic_history(walker: Walker) -> None:
     for _ in range(chance.choice((0, 1, 2, 3))):
         add_sealed_segments(walker)
         active = walker.active_ranges()
-        if len(active) > 1 and walker.evenly():
+        if len(active) > 1 and walker.half_the_time():
             merge = commands.MergeRanges(*chance.sample(active, 2))
             walker.add_step(outer_event("authority_command", command=merge))
         else:
@@ -206,7 +206,7 @@ def draw_command_fault(walker: Walker, at: int) -> Injected:
             replies.Ok(),
         )
     )
-    return Injected("command", at, answer, walker.evenly())
+    return Injected("command", at, answer, walker.half_the_time())
 
 
 def draw_append_fault(walker: Walker, at: int) -> Injected:
@@ -222,7 +222,7 @@ def draw_append_fault(walker: Walker, at: int) -> Injected:
         replies.Appended(Offset(walker.chance.randrange(1, 9))),
     )
     answer = walker.chance.choice(answers)
-    return Injected("replicate", at, answer, walker.evenly())
+    return Injected("replicate", at, answer, walker.half_the_time())
 
 
 def draw_read_fault(walker: Walker, at: int) -> Injected:

@@ -181,10 +181,7 @@ class RemediedCall:
     """The function that computes the view after a command, if the remedy changes only that."""
 
     def can_differ(self, documented: Behaviour) -> bool:
-        """Return whether the call with this remedy can differ from its documented behaviour.
-
-        If not, it need not be run.
-        """
+        """Return whether the remedy might change the documented behaviour, and so must be tried."""
         return self.bring is None or any(
             self.bring(None, each.authority, each.view, each.command, each.reply) != each.after
             for each in documented.brought
@@ -238,10 +235,7 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
 
 
 def with_view_update(operation: operations.Operation, bring: Function) -> Run:
-    """Return the call's function, changed so that `bring` computes the view after a command.
-
-    This affects the commands that the frontend applies to its own view.
-    """
+    """Return the call's function, with `bring` computing the view after commands in mode `raft`."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call, with `bring` computing the view after commands in the mode `raft`."""
@@ -360,10 +354,7 @@ def alternative_calls(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
 
 @cache
 def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
-    """Return a version of the call `op` that makes other choices than the reference.
-
-    `chosen` holds the choices, which Malachi's document leaves open.
-    """
+    """Return the call `op` with the rules `chosen`, where the specification leaves a choice."""
     return RemediedCall((), operations.operation_with(op, compose_rules(chosen)))
 
 

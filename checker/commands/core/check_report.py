@@ -67,7 +67,7 @@ def recorded_mismatch(scope: Scope, report: Report) -> str | None:
 
 
 def applied_invariants(report: Report) -> set[str]:
-    """Return the names of all invariants but those whose precondition is known never to hold."""
+    """Return the names of a report's invariants, except those that are known never to apply."""
     return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
 
 
@@ -86,7 +86,7 @@ def verdict_of(report: Report) -> str:
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
-    """Turn `broken` into `holds` if the scope has no recorded size and no invariant broke.
+    """Return the report with `holds` for `broken` if no invariant broke and no size is recorded.
 
     Such an ad hoc scope may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.

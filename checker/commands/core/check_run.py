@@ -243,7 +243,7 @@ class CheckRun:
         return {kind: names for kind, names in found.items() if names}
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
+        """Return this run's share of the scopes: all of them, unless a subclass splits the work."""
         return tuple(scopes)
 
     def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
@@ -252,7 +252,7 @@ class CheckRun:
         return moderate if len(moderate) > 1 else []
 
     def records(self) -> "list[ExpectedSearch]":
-        """Return the recorded defects and findings that this run searches again."""
+        """Return the defects and findings whose recorded results this run must confirm."""
         if not self.has_records:
             return []
         from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
@@ -400,7 +400,7 @@ class CheckRun:
             self.exits.append(Exit.UNFINISHED)
 
     def remote_player(self) -> "Playing | None":
-        """Return the function that plays random runs on remote workers; here always None."""
+        """Return the function that plays random runs on remote workers, or None to play locally."""
         return None
 
     def require_evidence(self, scopes: Sequence[Scope]) -> None:
@@ -414,9 +414,9 @@ class CheckRun:
                 self.exits.append(Exit.UNDETERMINED)
 
     def locate_size_change(self) -> None:
-        """Find the first new and missing states of the smallest resized scope; store them.
+        """Compare the smallest resized scope with the old rules; store the difference in `seen`.
 
-        That takes seconds, so the verdict is announced first.
+        That takes seconds, so the verdict is printed first.
         """
         resized = [each for each in self.reports if check_report.size_mismatch(*each)]
         if not resized:
@@ -652,7 +652,7 @@ class SymbolicRun(CheckRun):
     def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
         """Return the symbolic form of each scope that has one; store the others in `refused`.
 
-        Raises CommandError if the user named one that cannot.
+        If the user named the scopes, one without a symbolic form raises CommandError instead.
         """
         from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
 

@@ -152,7 +152,7 @@ def forbid_mixing(modes: Mapping[str, bool], *, has_others: bool) -> None:
 def save_pictures(
     named: Sequence[Bug | Hole], runs: Mapping[str, HarmfulRun], folder: Path | None
 ) -> None:
-    """If a folder is given, draw into it the run of each named bug that has one in `runs`."""
+    """Write an SVG picture of each named bug's run into `folder`, if a folder is given."""
     for bug in (each for each in named if isinstance(each, Bug)):
         if folder and bug.hole and (status := status_of(bug.hole)).finding in runs:
             picture = run_picture(status, runs[status.finding], bug.title)
@@ -272,7 +272,7 @@ def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
 def list_exunit_tests(
     statuses: Sequence[Status], runs: Mapping[str, HarmfulRun], folder: Path
 ) -> None:
-    """Print which of the findings got a test, what has none, and how to run the tests."""
+    """Print which findings got an ExUnit test, which did not, and how to run the tests."""
     holes = [each for each in HOLES if runs.keys() & each.variants]
     for hole in holes:
         say(f"{hole.name:<20}{', '.join(each for each in hole.variants if each in runs)}")
@@ -306,7 +306,7 @@ def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
 
 
 def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[str, object]:
-    """Return the JSON fields for the bugs that are named or have a chosen finding, and the plan."""
+    """Return the JSON fields for the bugs, named or shown by a finding, and for their repairs."""
     names = {it.name for each in chosen if (it := hole_of(each.name))} | {it.name for it in named}
     bugs = [each for each in BUGS.values() if each.name in names]
     needed = {step.name for each in bugs for step in planned_repairs(each)}

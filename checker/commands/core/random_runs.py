@@ -120,7 +120,7 @@ class Sampled:
             yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
 
     def as_json(self) -> dict[str, object]:
-        """Return the field `sampled` of a JSON report."""
+        """Return the result of the random runs as the field `sampled` of a JSON report."""
         tally = self.tally
         content = {
             "repairs": [each for each in REPAIRS if each in self.protocol.repairs],

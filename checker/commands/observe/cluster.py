@@ -390,7 +390,7 @@ def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]
 
 
 def should_stop(asked: ClusterOptions, campaign: Campaign) -> bool:
-    """Return whether to stop: a mismatch broke a promise to clients, and `keep_going` is off."""
+    """Return whether to play no more seeds, because a promise broke and `keep_going` is off."""
     return campaign.damage is Damage.PROMISE and not asked.keep_going
 
 
@@ -431,7 +431,7 @@ class SeedJob:
         return str(self.seeds)
 
     def play(self, show: Show) -> Campaign:
-        """Play the seeds and return the campaign, with its frontend implementations removed."""
+        """Simulate the cluster for each seed, and return the results without the frontends."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with infrequent_gc():

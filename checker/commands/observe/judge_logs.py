@@ -84,7 +84,7 @@ def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
 
 
 def warn_of_damage(sort: str, text: str) -> None:
-    """Print a warning about a damaged log at once, unless its `sort` is one of `AT_THE_END`.
+    """Warn at once about a damaged log, unless this sort of damage is left to the final report.
 
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """

@@ -211,7 +211,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
 
 @contextmanager
 def _signals_as_interrupts() -> Iterator[None]:
-    """Treat each signal that would end the process as Ctrl-C, so that a fault is undone."""
+    """Treat each signal that would end the process as Ctrl-C, so injected faults get undone."""
     numbers = signal.valid_signals() - {getattr(signal, name, None) for name in OTHER_SIGNALS}
     fatal = [each for each in numbers if signal.getsignal(each) is signal.SIG_DFL]
     for each in fatal:

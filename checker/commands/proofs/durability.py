@@ -100,7 +100,10 @@ def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: b
 
 
 def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
-    """Print known holes, then a counterexample per unexplained step (all with `shows_all`)."""
+    """Print why the proof fails: the known holes, then the counterexamples that none explains.
+
+    With `shows_all`, the explained counterexamples are printed too.
+    """
     holes = explaining_holes(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])

@@ -30,7 +30,7 @@ class DefectComparison:
         return "search only" if self.refutation is None else "both"
 
     @property
-    def is_weaker(self) -> bool:
+    def is_no_longer_refuted(self) -> bool:
         """Whether the prover misses a defect that it is recorded to catch."""
         return self.caught.record.name in KNOWN and self.refutation is None
 
@@ -39,7 +39,7 @@ class DefectComparison:
         """A phrase that says where the prover catches the defect, or why it does not."""
         if self.refutation is not None:
             return f"{self.refutation.law} at {self.refutation.step}"
-        if self.is_weaker:
+        if self.is_no_longer_refuted:
             known = KNOWN[self.caught.record.name]
             return f"NOT REFUTED any more: {known.law} at {known.step}"
         return "it changes nothing that is proved"
@@ -65,7 +65,7 @@ def print_comparisons(compared: Sequence[DefectComparison]) -> None:
 
 
 def compare_with_prover(searched: RecordResults) -> list[DefectComparison]:
-    """Run the prover on each defect that was searched."""
+    """Run the prover on each searched defect, and pair its result with that of the search."""
     return [
         DefectComparison(each, confirm_refutation(each.record.name)) for each in searched.caught
     ]

@@ -154,7 +154,7 @@ class Effects:
         self._count = 0
 
     def ask(self, kind: str, args: Message) -> Any:  # noqa: ANN401 # by the kind
-        """Ask the harness to perform one effect, such as a read, and wait for its answer."""
+        """Send one request, such as a command or a read, to the harness, and return its answer."""
         self._count += 1
         asked = {"type": "effect", "id": self._count, "call": self._call, "kind": kind}
         say({**asked, "args": args})
@@ -448,7 +448,7 @@ def place_replicas(broker: Broker, segment_id: Any, effects: Effects) -> Any:  #
 
 
 def with_at_least(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
-    """Return `entries` if `key` has at least the value `floor`, else a copy with that value."""
+    """Return `entries` with the value of `key` raised to `floor`, if it is lower or missing."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
@@ -459,7 +459,7 @@ def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: 
 
 
 def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
-    """Return the frontend with its view's active segment as head; its next offset may move up.
+    """Return the frontend set to append to the range's active segment, as its view lists it.
 
     Return None if the view lists no active segment that has replicas.
     """
@@ -531,10 +531,7 @@ def record_size(record: Message) -> int:
 
 
 def add_batch_size(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
-    """Add a batch's bytes to the size of the range's open segment.
-
-    If the segment is now full, note that it must be rolled.
-    """
+    """Return the frontend with a batch's bytes added to its head, and a roll owed if it is full."""
     head = broker.heads[range_id]
     total = head["bytes"] + sum(record_size(record) for record in records)
     counted = broker._replace(heads={**broker.heads, range_id: {**head, "bytes": total}})
@@ -820,7 +817,7 @@ def open_broker(_broker: Broker | None, args: Message, _effects: Effects) -> tup
 
 
 def command_call(tag: str, *names: str) -> Call:
-    """Build a call that sends one command and keeps the view that comes with the reply."""
+    """Return the handler of a call that sends the command `tag`, with the arguments `names`."""
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
         """Send the command, built from the arguments of the call."""
@@ -831,7 +828,7 @@ def command_call(tag: str, *names: str) -> Call:
 
 
 def creating_call(tag: str, *names: str) -> Call:
-    """Build a call that sends one command, and keeps the new view only on the reply `created`."""
+    """Like `command_call`, but the handler keeps the new view only on the reply `created`."""
     send = command_call(tag, *names)
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:

@@ -54,7 +54,7 @@ class Writer:
         self._write({**header, "implementation": implementation, "level": level})
 
     def add(self, place: int, weighed: CheckedResult) -> None:
-        """Take the result with index `place`; write it once all earlier ones are written."""
+        """Write the result with index `place`, or hold it until all earlier ones are written."""
         self._held[place] = weighed
         while (following := self._held.pop(self._next, None)) is not None:
             self._write(result_event(following))
@@ -87,7 +87,7 @@ class Writer:
 
     @contextmanager
     def _catching_errors(self) -> Iterator[None]:
-        """Suppress an OSError in the block, and remember the first one."""
+        """Suppress an OSError in the block, and keep the first one for `finish` to raise."""
         try:
             yield
         except OSError as error:

@@ -97,9 +97,9 @@ def claim_in_words(claim: str) -> str:
 
 
 def profile_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
-    """Map each profile to its lowest level in `shown`, one (level, profiles) pair per scenario.
+    """Map each profile to the index of the highest level that all its scenarios passed, or to -1.
 
-    A level is given as its index, or as -1 if a scenario passed no level.
+    `shown` holds the level that each scenario passed, with the scenario's profiles.
     """
     reached: dict[str, int] = {}
     for level, profiles in shown:
@@ -320,7 +320,7 @@ class Summary:
 
     @cached_property
     def shared_defects(self) -> Mistakes:
-        """A map from each failure cause to the defect that explains it, where one is found."""
+        """A map from failure causes to defects that explain them, found by replaying the runs."""
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {

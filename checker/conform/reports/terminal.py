@@ -161,7 +161,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 
 
 def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield a line per tested clause, if a clause `found` broke that is not among them."""
+    """Yield the clauses that a scenario tests, if the broken clause `found` is not one of them."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 

@@ -125,10 +125,7 @@ def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa:
 
 
 def is_counterexample(trace: Trace, model: Model) -> bool:
-    """Return whether a counterexample of one version is also one in the other's `model`.
-
-    If so, that model need not be searched.
-    """
+    """Replay one version's counterexample on the other's `model`; return whether it fails too."""
     steps = tuple(case_types.ScopeStep(each.step, each.label) for each in trace.moves)
     breaks = case_types.Breaks(trace.law.name, len(steps), trace.loop)
     with suppress(MalformedError):

@@ -190,7 +190,7 @@ class Suites:
     def _environment_difference(
         self, name: str, scenarios: dict[int, Any], own: dict[int, Conversation]
     ) -> Comparison:
-        """Explain why a scenario differs in two versions whose frontends agree, or report a gap.
+        """Try to explain why a scenario differs in two versions whose frontends agree.
 
         The cause is then a change in the scenario itself, or in the simulated control plane or
         stores.

@@ -37,7 +37,7 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
     shapes = {*map(structural.shape_of, pair.old.classes())} & {
         *map(structural.shape_of, pair.new.classes())
     }
-    values = structural.ValueComparer(shapes, BOOKKEEPING if pair.is_repair else ())
+    values = structural.ValueComparer(shapes, BOOKKEEPING if pair.differs_in_repairs else ())
     laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
     laws |= {each.finding.law for each in pair if each.finding}
     scope = ScopeComparison(pair, name, (old, new))
@@ -121,7 +121,7 @@ class ScopeComparison:
         groups: dict[Hashable, int] = {}
         for signature, parting in product.partings.items():
             cause = self.locate_cause(parting)
-            is_answer = (self.pair.overlays or self.pair.is_repair) or (
+            is_answer = (self.pair.overlays or self.pair.differs_in_repairs) or (
                 cause.fields and "checker/" not in cause.place
             )
             if parting.kind == "reply" and not (is_answer or parting.places):
@@ -198,9 +198,9 @@ def displayed_states(stage: CaseModel, moves: Moves) -> list[Parts]:
 def as_case_steps(
     moves: Moves, shown: Sequence[Parts], apart: Sequence[str]
 ) -> Iterator[ScopeStep]:
-    """Convert a run to case steps. `shown` has its states, and `apart` the fields that differ.
+    """Convert a run to the steps of a case, each expecting its changes to the states `shown`.
 
-    The last step also expects this version's value wherever the two versions differ.
+    The last step also expects the fields `apart`, in which the two versions differ.
     """
     for at, (step, end) in enumerate(moves, 1):
         before = {key: shown[at - 1].get(key) for key in shown[at]}

@@ -108,7 +108,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
 
 
 def adjust_selection(selection: CompareSelection, pair: Pair) -> CompareSelection:
-    """Adjust what to compare to the new version's repairs, or else to any defects or remedies.
+    """Return the selection of what to compare, fitted to the repairs, defects or remedies in use.
 
     If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
     scenarios are skipped, because they describe the unrepaired protocol.
@@ -243,10 +243,10 @@ def describe_error(pair: Pair, error: BaseException) -> str:
 
 
 def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDifference]:
-    """Merge differences of one cause, unless scopes show different kinds; sort them by clause.
+    """Merge the differences that have the same cause, and sort the result by clause.
 
-    Each merged difference keeps the shortest example run, preferring one from a scope to one from a
-    scenario.
+    Differences of unlike kinds that were found in scopes stay separate. A merged one keeps the
+    shortest example run, preferring one from a scope.
     """
     found: list[VersionDifference] = []
     for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):

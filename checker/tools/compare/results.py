@@ -145,7 +145,10 @@ class Comparison:
         return "undetermined" if self.gaps else "same"
 
     def failed_by(self, version: str) -> list[ScenarioVerdicts]:
-        """Return the other suite's differing scenarios that `version` (`old` or `new`) fails."""
+        """Return the scenarios of the other version's suite that `version` (`old` or `new`) fails.
+
+        Only scenarios in which the versions differ are considered.
+        """
         others = (each for each in self.verdicts if each.suite != version)
         return [each for each in others if getattr(each, version) != "pass"]
 

@@ -141,7 +141,7 @@ class SpecVersion:
         """The defect applied to this version, or the finding whose remedy is applied, or None."""
         return self.finding if self.is_remedied else self.defect
 
-    def repaired_scope(self, scope: str) -> str:
+    def repaired_scope_name(self, scope: str) -> str:
         """Return the name of the variant of a scope that has this version's repairs."""
         if not self.repairs:
             return scope
@@ -151,7 +151,7 @@ class SpecVersion:
     def model(self, scope: str) -> Model:
         """Build the model of a scope, with this version's defect, remedy or repairs applied."""
         built: Model
-        scope = self.repaired_scope(scope)
+        scope = self.repaired_scope_name(scope)
         if self.defect is not None:
             built = self.defect.put_into(scope)
         elif self.finding is not None:
@@ -184,7 +184,7 @@ class SpecVersion:
         Returns None for a defect or a remedy outside its own scope, because a case file cannot
         express that.
         """
-        pinned, scope = self.defect or self.finding, self.repaired_scope(scope)
+        pinned, scope = self.defect or self.finding, self.repaired_scope_name(scope)
         if pinned is None:
             return Setup(scope)
         key = "defect" if self.defect else "remedy" if self.is_remedied else "finding"
@@ -297,10 +297,10 @@ def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
 
 
 def as_baseline(version: SpecVersion, other: SpecVersion) -> SpecVersion:
-    """Make `version` the baseline if `other` has a remedy and `version` has no defect or remedy.
+    """Return `version` set up as the baseline for the remedy that `other` has, if it has one.
 
-    Both then build their models as the remedy's finding does, which may select another mode.
-    Otherwise `version` is returned unchanged.
+    Both then build their models as the remedy's finding does, which may select another mode. A
+    version with a defect or remedy of its own is returned unchanged.
     """
     if not other.is_remedied or version.overlay is not None:
         return version
@@ -326,10 +326,10 @@ class Pair:
     @property
     def is_identical(self) -> bool:
         """Whether both versions have identical files, and no defect, remedy or repair differs."""
-        return not (self.sources.paths or self.overlays or self.is_repair)
+        return not (self.sources.paths or self.overlays or self.differs_in_repairs)
 
     @property
-    def is_repair(self) -> bool:
+    def differs_in_repairs(self) -> bool:
         """Whether the two versions differ in their repairs."""
         return self.old.repairs != self.new.repairs
 

@@ -27,7 +27,7 @@ def main() -> None:
     if not INSTALLED.is_relative_to(Path(sys.argv[1]).resolve()):
         sys.exit(f"its Python imports the rules in {INSTALLED}, not those that were sent")
     news: SimpleQueue[str | bytes] = SimpleQueue()
-    sender = Thread(target=_send_progress, args=(os.dup(1), news), daemon=True)
+    sender = Thread(target=_report_then_exit, args=(os.dup(1), news), daemon=True)
     os.dup2(2, 1)  # a rule may print
     sender.start()
     try:
@@ -42,8 +42,8 @@ def main() -> None:
     sender.join()
 
 
-def _send_progress(pipe: int, news: "SimpleQueue[str | bytes]") -> None:
-    """Write the latest progress every second until the outcome comes, then end the process."""
+def _report_then_exit(pipe: int, news: "SimpleQueue[str | bytes]") -> None:
+    """Write the latest progress to a pipe every second, then the outcome, and end the process."""
     try:
         with os.fdopen(pipe, "wb") as stream:
             message: str | bytes = ""

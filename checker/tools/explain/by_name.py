@@ -41,7 +41,7 @@ def known_names() -> Iterator[str]:
 
 
 def invariants_of_clause(name: str) -> tuple[str, ...]:
-    """Return a clause's invariants: searched ones, or else proved ones, or else those of harm.
+    """Return the names of a clause's invariants, preferring those that a search checks.
 
     Given the id of a property in `spec/properties.md`, such as `S6`, return those of all clauses
     that cite the property.

@@ -216,7 +216,7 @@ def describe_level(name: str) -> Facts:
     yield "run it", f"malachi-model conform run --level {name}"
 
 
-def broker_names() -> Iterator[str]:
+def faulty_broker_names() -> Iterator[str]:
     """Yield the ids and titles of the defective frontends, except those that also name a defect."""
     names = (name for each in (*FAULTY_BROKERS, *ACCEPTED) for name in (each.name, each.title))
     return (name for name in names if defect_named(name) is None)
@@ -358,7 +358,7 @@ OTHERS = (
     ),
     Catalogue("conformance profile", lambda: (*PROFILES, DEFENSIVE), describe_profile),
     Catalogue("conformance level", lambda: LEVELS, describe_level),
-    Catalogue("defective broker", broker_names, describe_broker),
+    Catalogue("defective broker", faulty_broker_names, describe_broker),
     Catalogue("freedom", lambda: (each.name for each in FREEDOMS), describe_freedom),
     Catalogue(
         "known deviation", lambda: (it.name for it in known_deviations().kinds), describe_deviation

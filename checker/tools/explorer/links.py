@@ -88,9 +88,6 @@ def checksum(text: str) -> str:
 
 @cache
 def version() -> str:
-    """Return a checksum of the source code of the rules.
-
-    It serves as their version, because most changes of the specification have no release number.
-    """
+    """Return the version of the rules: a checksum of their source code, not a release number."""
     paths = (path for each in MODELLED for path in sorted((INSTALLED / each).rglob("*")))
     return checksum("".join(p.read_text("utf-8") for p in paths if p.suffix in {".py", ".toml"}))

@@ -105,7 +105,10 @@ class LoggedState:
                     self._apply_command(each.get("request"), each.get("reply"))
 
     def record_frontend(self, event: LogEvent, stamp: Stamp) -> None:
-        """Merge the tracked ranges of `stamp` into the frontend's state, which a restart resets."""
+        """Update what is known of a frontend's ranges from `stamp`, the state that it logged.
+
+        If the frontend has restarted, its earlier state is forgotten first.
+        """
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
             self._held.pop(node, None)
@@ -183,7 +186,7 @@ class LoggedState:
         return {*self.named, *(each for some in known for each in latest_segments(some))}
 
     def picture(self, frontends: Iterable[str], shown: set[SegmentId]) -> list[Box]:
-        """Return the picture of the given frontends and segments."""
+        """Draw the control plane, these frontends and the brokers, with the segments `shown`."""
         plane = [
             range_box(each, self._listed, shown, "no segment is known", each in self._retired)
             for each in sorted(self.ranges)

@@ -18,7 +18,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import stages
 from malachi_model.checker.tools.explorer.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.tools.explorer.subjects import check_length, open_subject, setup_for
+from malachi_model.checker.tools.explorer.subjects import open_subject, refuse_long_run, setup_for
 
 SECONDS, MOST_SECONDS = 5, 80
 """The time limit of the first search, and the highest limit of repeated searches, in seconds."""
@@ -121,7 +121,7 @@ class Walk:
 
     def extend(self, tokens: tuple[str, ...]) -> None:
         """Append steps to the run, and stop with a notice at one that cannot be taken."""
-        check_length(len(self.path) - 1 + len(tokens))
+        refuse_long_run(len(self.path) - 1 + len(tokens))
         for token in tokens:
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
             try:

@@ -165,7 +165,7 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
 
 
 def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
-    """Return a run's steps, marking the holes of its finding or else of its violations."""
+    """Return a run's steps for display, with only the holes that matter to this run marked."""
     steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
     return keep_relevant_holes(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
 
@@ -272,10 +272,7 @@ def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") 
 
 
 def saved_failure(walk: Walk, path: Path) -> list[ShownViolation]:
-    """Return a list with the failure that a saved case records; empty if it records none.
-
-    The list is empty unless `path` follows the case up to the failing step.
-    """
+    """Return a saved case's recorded failure if `path` follows the case up to it, or else []."""
     subject, found = walk.subject, walk.subject.failure
     if found is None or path[0] is not subject.stepper_for(subject.rule).first:
         return []

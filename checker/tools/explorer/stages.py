@@ -154,10 +154,7 @@ class ModelStepper:
         return visit.following.get(token)
 
     def replay(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
-        """Replay the steps of a counterexample or a case, and return the states.
-
-        The steps must come from the same rules as this stage has.
-        """
+        """Replay steps that were made under this stepper's rules, and return the visited states."""
         path = [start]
         for move in moves:
             token = outcome_id(move.step, move.label)

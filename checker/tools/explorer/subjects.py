@@ -232,7 +232,7 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
 
 
 def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
-    """Return a lesson as a subject of the explorer, with its steps as the stored run."""
+    """Replay a lesson's steps, and return it ready to open. Raises ExplorerError if one fails."""
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
     subject = ExplorerSubject(title, lesson.story, lesson.scope, lesson=lesson)
     stage = subject.stepper_for(SPECIFIED)
@@ -278,7 +278,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
 def case_subject(case: Case) -> ExplorerSubject:
     """Return the subject that replays a case. Raises ExplorerError if the case is too long."""
     name, about = case.heading.name, case.heading.about
-    check_length(len(case.steps))
+    refuse_long_run(len(case.steps))
     if isinstance(case, CallCase):
         subject = ExplorerSubject(name, about, "", case.plane.mode, case, failure=failure_in(case))
         return replace(subject, recorded=(NEXT,) * len(case.steps))
@@ -301,7 +301,7 @@ def failure_in(case: CallCase) -> SavedFailure | None:
     return SavedFailure(last, heading.about, heading.clauses[0], verb)
 
 
-def check_length(steps: int) -> None:
+def refuse_long_run(steps: int) -> None:
     """Raise ExplorerError if a run has too many steps to show."""
     if steps > MOST_STEPS:
         raise ExplorerError(

@@ -83,7 +83,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """Choose `count` mutants (None: all) by a hash of seed and name, which is stable over edits."""
+    """Choose `count` mutants at random, or all for None, so that edits barely change the choice."""
     ranked = sorted(mutants, key=lambda it: hashlib.sha256(f"{seed} {it.name}".encode()).digest())
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
@@ -165,10 +165,7 @@ def survivors() -> tuple[Survivor, ...]:
 
 
 def outdated_survivors(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
-    """Return the outdated names in `survivors.toml`.
-
-    Such a mutant no longer exists, or its name now belongs to another change.
-    """
+    """Return the names of the listed survivors whose mutant is gone, or is now another change."""
     changes = {mutant.name: mutant.change for mutant in mutants}
     return [each.name for each in listed if changes.get(each.name) != each.change]
 

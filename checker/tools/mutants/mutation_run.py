@@ -435,10 +435,7 @@ def within_budget(judges: Sequence[Catcher]) -> list[Catcher]:
 
 
 def is_importable(mutant: Mutant) -> bool:
-    """Return whether a mutant's module can be imported.
-
-    That is always true if the mutation is inside a function.
-    """
+    """Return whether a mutant's module still imports; only changes outside functions are tried."""
     if mutant.name.split(":")[1] != OUTSIDE:
         return True
     return loads_cleanly(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))

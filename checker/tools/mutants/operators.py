@@ -45,18 +45,18 @@ class Module:
         self.tree = ast.parse(self.source)
 
     @cached_property
-    def _lines(self) -> list[int]:
+    def _line_starts(self) -> list[int]:
         return [0, *(found.end() for found in re.finditer("\n", self.source))]
 
     def start(self, node: Node) -> int:
         """Return the index in the source at which a node starts."""
-        return self._lines[node.lineno - 1] + node.col_offset
+        return self._line_starts[node.lineno - 1] + node.col_offset
 
     def end(self, node: Node) -> int:
         """Return the index in the source just after a node's end."""
         assert node.end_lineno is not None
         assert node.end_col_offset is not None
-        return self._lines[node.end_lineno - 1] + node.end_col_offset
+        return self._line_starts[node.end_lineno - 1] + node.end_col_offset
 
     def text(self, node: Node) -> str:
         """Return the source text of a node."""
@@ -64,7 +64,7 @@ class Module:
 
     def line_of(self, place: int) -> int:
         """Return the line number, from 1, of an index in the source."""
-        return bisect_right(self._lines, place)
+        return bisect_right(self._line_starts, place)
 
     def replacement(self, node: ast.expr | ast.stmt, text: str) -> Edit:
         """Return an edit that replaces a node with `text`."""

@@ -68,7 +68,7 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
 
 
 def _sidebar(pages: Mapping[str, SitePage]) -> Sidebar:
-    """Return the manual's index groups, with Specification and Evidence after the first group."""
+    """Return the sidebar's groups of pages: those of the manual, Specification and Evidence."""
     chapters = {name: name.capitalize() for name in PAGES if name != "index"}
     own = {
         "Specification": {

@@ -38,7 +38,7 @@ def replace_site(folder: Path, made: Path) -> None:
 
 
 def _earlier_files(folder: Path, new: set[str]) -> set[str]:
-    """Return an earlier site's files: those named in `LIST`, or in `new` if `LIST` is missing."""
+    """Return the files that the last build listed, or without a list, those named in `new`."""
     present = {each.relative_to(folder).as_posix() for each in folder.rglob("*") if each.is_file()}
     if LIST not in present:
         return present & new

@@ -106,7 +106,7 @@ class Handlers:
             document.extend(self._sidebar(name))
 
     def add_scripts(self, app: Sphinx, name: str, *_: object) -> None:
-        """Show the progress; on the search page, load the ranking after Sphinx's scripts."""
+        """Show which page is being written, and add the ranking scripts to the search page."""
         self.show(f"writing {name}")
         if name == "search":
             app.add_js_file("weights.js", loading_method="defer")

@@ -137,7 +137,7 @@ def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ..
 
 
 def undefined_clauses(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
-    """Yield a message for each id in `cited` (id to place) that is not a clause in `written`."""
+    """Yield a message for each clause id that is cited somewhere, but defined in no chapter."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
@@ -287,7 +287,7 @@ def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:
 def _first_killed(
     pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]
 ) -> Breaker | None:
-    """Return an entry for the first of the mutants that one of the tests kills, or None."""
+    """Try the mutants in turn; return a `breaking.toml` entry for the first killed one, or None."""
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
         ((_, answer),) = pool.run_requests([mutant_request(mutant, tests, mutant.name)])
@@ -323,10 +323,7 @@ def as_text(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
 
 
 def summary_line(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Return the last line of the traceability table, with its totals.
-
-    It counts the clauses, those that a defect or a mutant breaks, and the missing links.
-    """
+    """Return the table's last line, which counts clauses, those shown to break, and gaps."""
     defects = sum(bool(row.defects) for row in table)
     word = "hole" if len(holes) == 1 else "holes"
     return (

@@ -30,7 +30,7 @@ NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
 
 
 def missing_mentions(root: Path) -> Iterator[str]:
-    """Yield a line for each call or promise that the files of `NAMED_IN` do not mention."""
+    """Yield a line for each call or promise that is absent from a file that must mention it."""
     for names, files, part in NAMED_IN:
         words = {
             it for file in root.glob(files) for it in re.findall(r"\w+", file.read_text("utf-8"))
@@ -66,7 +66,7 @@ def missing_scopes() -> Iterator[str]:
 
 
 def report_missing(root: Path = ROOT) -> Exit:
-    """Print a line for each missing part, and then their number. Any such part fails the run."""
+    """Print what each clause, call, act or promise still lacks, and return the exit code."""
     require_checkout("spec --missing", root)
     rows = clause_rows(root)
     lines = [

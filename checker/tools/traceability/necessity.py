@@ -61,7 +61,7 @@ class Necessity:
 
 @cache
 def read_entries() -> Mapping[str, Necessity]:
-    """Read `necessity.toml`: map each invariant to a defect that no other invariant catches.
+    """Read `necessity.toml`: for each invariant, a defect that only it catches, or why it is kept.
 
     An invariant that is not listed gets the first defect that was seeded for it.
     """
@@ -88,11 +88,13 @@ def required_invariants() -> tuple[KnownInvariant, ...]:
         chapter, _, number = law.clause.partition("-")
         return chapter, int(number), law.name
 
-    ours = (law for law in searched_invariants().values() if any(map(is_broker_scope, law.scopes)))
+    ours = (
+        law for law in searched_invariants().values() if any(map(is_protocol_scope, law.scopes))
+    )
     return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=clause_sort_key))
 
 
-def is_broker_scope(scope: str) -> bool:
+def is_protocol_scope(scope: str) -> bool:
     """Return whether a scope models Malachi's protocol, and is not a FenceCore benchmark."""
     return not scope.startswith("fencecore")
 

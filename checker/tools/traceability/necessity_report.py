@@ -53,7 +53,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
         elif not known.scopes:
             yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
         else:
-            assert not any(map(necessity.is_broker_scope, known.scopes)), (
+            assert not any(map(necessity.is_protocol_scope, known.scopes)), (
                 f"{name} judges a world and is not listed"
             )
             yield Exempt(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
@@ -168,7 +168,7 @@ def rewrite_necessity() -> Exit:
 
 
 def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
-    """Return in a 1-tuple the entry for the only invariant that catches a defect, or None."""
+    """Run `find_entry` on a (defect, scope) pair, and wrap its entry or None in a 1-tuple."""
     return (necessity.find_entry(*task),)
 
 

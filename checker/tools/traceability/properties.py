@@ -110,11 +110,13 @@ def as_text(kept: Iterable[Guarantee]) -> str:
     lines: list[str] = []
     for each in kept:
         lines.append(f"{each.name} {each.sentence}")
-        lines += [f"  {kind:<11}{name}" for kind in each.kinds for name in check_names(each, kind)]
+        lines += [
+            f"  {kind:<11}{name}" for kind in each.kinds for name in displayed_checks(each, kind)
+        ]
     return "\n".join(lines)
 
 
-def check_names(kept: Guarantee, kind: Kind) -> tuple[str, ...]:
+def displayed_checks(kept: Guarantee, kind: Kind) -> tuple[str, ...]:
     """Return a property's checks of one kind, for display.
 
     Of several tests, only the first is named, and the others are counted.
