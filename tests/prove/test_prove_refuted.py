@@ -11,7 +11,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import prove as command
-from malachi_model.checker.commands.proofs.prove import ProofOutcome, write_text
+from malachi_model.checker.commands.proofs.prove import ProofOutcome, print_authoritative_report
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.findings.findings import as_remedy
 from malachi_model.checker.model.mechanisms.settings import World
@@ -220,7 +220,7 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
 
     outcome = ProofOutcome([result])
     outcome.reach = search_violating_runs(rules, {law}, 1)
-    write_text(outcome, ProofSetup(1), is_long=True)
+    print_authoritative_report(outcome, ProofSetup(1), is_long=True)
     out = capsys.readouterr().out
 
     assert outcome.exit == Exit.BROKEN
