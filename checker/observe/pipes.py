@@ -60,7 +60,7 @@ class Pipe:
         return CallbackStream(lambda size: self._kept.read(size) or self._read_chunk(size))
 
     def _read_and_copy(self, size: int) -> bytes:
-        """Read a chunk, and copy it to the temporary file. Raises UnreadableError if binary."""
+        """Read a chunk and copy it to the temporary file. Binary input raises UnreadableError."""
         is_first, chunk = not self._kept.tell(), self._read_chunk(size)
         self._kept.write(chunk)
         self._kept.flush()

@@ -287,6 +287,7 @@ def _is_cache(value: object) -> bool:
 
 
 def _top_package_name(value: object) -> str:
+    """Return the top package that defines a value, ignoring the prefix `malachi_model`."""
     while isinstance(value, partial):
         value = value.func
     name = str(getattr(value, "__module__", None))
@@ -346,6 +347,7 @@ def _check_and_snapshot(
 
 
 def _labelled_functions(model: Model) -> Iterator[tuple[str, object]]:
+    """Yield each rule, guard and predicate of a model, with its name for error messages."""
     yield from ((f"step {step.name}", step.rule) for step in model.steps)
     for step in model.steps:
         if step.guard is not None:
@@ -404,7 +406,7 @@ class _AuditWalk:
                 self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
 
     def _audited_successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
-        """Yield the successors of a state (value ids by variable), auditing each new rule call."""
+        """Yield the successors of a state, and audit each rule call that was not made before."""
         for step, laws in self._step_laws:
             read = tuple(numbers[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read))

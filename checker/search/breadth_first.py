@@ -52,11 +52,10 @@ class Search:
         """
 
     def run(self, most: int | None = None) -> bool:
-        """Search layer by layer until an invariant fails, a limit is hit or no state is left.
+        """Search layer by layer, and return True once the search is over.
 
-        Returns True if the search is over. Returns False if it paused after a layer because it
-        knows more than `most` states; the invariants have then not been checked on the newest
-        layer.
+        Returns False if it paused because it knows more than `most` states. The invariants have
+        then not been checked on the newest layer.
         """
         try:
             return self._search_layers(most)
@@ -163,7 +162,7 @@ class Search:
         return source, first_move(self.tables, self.rows[source], self.rows[ordinal])
 
     def report(self) -> Report:
-        """Build the report of this search."""
+        """Run the final checks of this search, and return its report."""
         report = finish_and_report(
             self.tables,
             self.judges,

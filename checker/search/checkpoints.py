@@ -97,6 +97,7 @@ def _describe_value(value: object, depth: int, known: Known) -> str:
 
 @cache
 def _describe_code(code: CodeType) -> str:
+    """Return a string that identifies a code object by its name, bytecode and constants."""
     constants = "".join(deep_hash(each) for each in code.co_consts)
     digest = hashlib.sha256(code.co_code).hexdigest()
     return f"{code.co_qualname} {code.co_names} {digest} {constants}"

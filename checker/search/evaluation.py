@@ -75,10 +75,9 @@ class Property:
 
 
 def _split_per_variable(law: Law) -> list[Law]:
-    """If an invariant applies to each of its variables separately, return one per variable.
+    """Split an invariant that applies to each of its variables separately into one per variable.
 
-    For example, an invariant about each frontend becomes one for every frontend. Any other
-    invariant is returned as a list of one.
+    Any other invariant is returned as a list of one.
     """
     return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
 

@@ -113,7 +113,7 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
     most = _plain_state_limit(options, begun) if state is None else state.plain_states
     if begun.run(most):
         if state is not None and begun.stopped_by is None:
-            raise CheckpointError(_other_rules_text(model, options))
+            raise CheckpointError(_rules_changed_text(model, options))
         return begun.report()
     try:
         run = _try_compiling(begun, options, state)
@@ -169,7 +169,7 @@ def _read_checkpoint(model: Model, options: Options) -> Checkpoint | None:
     return state
 
 
-def _other_rules_text(model: Model, options: Options) -> str:
+def _rules_changed_text(model: Model, options: Options) -> str:
     """Return the error message for a checkpoint that was written under different rules."""
     return (
         f"{_subfolder(model, options)} is a checkpoint for other rules than {model.name} has now; "
@@ -244,6 +244,6 @@ def _set_up_checkpoints(
     if state is not None:
         rows = [read_rows(folder, state, partition) for partition in range(len(state.counts))]
         if not run.resume_from(state, read_calls(folder, state), rows):
-            raise CheckpointError(_other_rules_text(model, options))
+            raise CheckpointError(_rules_changed_text(model, options))
         keeper.note_resumed(state)
     run.use_checkpoints(keeper)

@@ -46,10 +46,7 @@ def equivalence_classes(seen: Sequence[Hashable], arrows: Sequence[NumberedEdge]
 
 
 def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[int]:
-    """Return each node's strongly connected component, using only the `silent` edges.
-
-    These are the edges that change nothing visible.
-    """
+    """Return each node's strongly connected component, using only the `silent` edges."""
     leaving: list[list[int]] = [[] for _ in range(nodes)]
     for arrow in silent:
         leaving[arrow.source].append(arrow.target)
@@ -249,6 +246,7 @@ def _state_key(parts: Parts) -> Hashable:
 
 
 def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
+    """Return the subgraph of the nodes with the indices `places`, renumbered in that order."""
     numbers = {place: number for number, place in enumerate(places)}
     kept = (edge for edge in graph.edges if edge.source in numbers and edge.target in numbers)
     edges = tuple(GraphEdge(numbers[it.source], numbers[it.target], it.label) for it in kept)

@@ -327,10 +327,7 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
 
 
 def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
-    """Check a failed liveness goal again, excusing the states that are known to miss it.
-
-    These are the states that match `goal.but_for`; they count as reaching the goal.
-    """
+    """Check a failed progress goal again, counting the states of known findings as reaching it."""
     traps = {
         trap: is_in
         for trap, is_in in goal.but_for
@@ -386,6 +383,7 @@ def _lasso_trace(
 
 
 def _goal_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray:
+    """Return a flag (0 or 1) for each state: whether it satisfies the goal."""
     return graph.flags_where(f"the progress goal {goal.name}", goal.reached, goal.reads)
 
 

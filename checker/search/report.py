@@ -244,7 +244,7 @@ class Limits:
         return None
 
     def report_progress(self, say: Callable[[float], Progress]) -> None:
-        """Pass `say(seconds)` to the progress callback, at most once per reporting interval."""
+        """Report progress if a report is due. `say` builds it from the seconds elapsed."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:
             self.said = seconds

@@ -168,12 +168,13 @@ class WalkShrinker:
         return path.choices if self._is_broken_in_state(path.row, path.entries) else None
 
     def _is_broken_in_state(self, row: Row, entries: Entries) -> bool:
+        """Return whether this state shows the violation that the shrunk run must keep."""
         if isinstance(self._broken, Accepting):
             return self._monitor.is_dead_end(row, entries)
         return self._law is not None and not self._law.holds_in(row)
 
     def _is_broken_by_move(self, row: Row, choice: Choice) -> bool:
-        """Return whether this move from `row` is recorded to break the step invariant at hand."""
+        """Return whether the search has recorded that this move breaks the run's step invariant."""
         if not isinstance(self._broken, StepLaw):
             return False
         reads = self._monitor.tables.step_reads[choice[0]]
@@ -331,6 +332,7 @@ class _RandomWalker:
             entries = successors.outcomes_in(row, entries, step)
 
     def _draw_move(self, draws: random.Random, entries: Entries) -> Choice | None:
+        """Pick an enabled step and one of its outcomes at random, or None if no step is enabled."""
         enabled = [entry[0] for entry in entries if entry]
         if not enabled:
             return None
@@ -377,6 +379,7 @@ class _RandomWalker:
         )
 
     def _shrunk_trace(self, found: FailingWalk) -> Trace:
+        """Shrink a failing walk, confirm it by replay, and return it as a trace."""
         run = WalkShrinker(self.monitor, found.broken).shrink(found.run)
         law = violation_report(found.broken)
         if isinstance(found.broken, Accepting):

@@ -66,9 +66,9 @@ class StateGraph:
     def flags_where(
         self, who: str, question: Callable[..., bool], reads: Sequence[str]
     ) -> bytearray:
-        """Evaluate a predicate on every state, and return 0 or 1 for each; errors name `who`.
+        """Evaluate a predicate on every state, and return 0 or 1 for each.
 
-        `reads` names the state variables that the predicate takes.
+        `reads` names the state variables that the predicate takes. `who` is its name in errors.
         """
         return bytearray(map(StateTest(self.tables, who, question, reads).holds_in, self.rows))
 
@@ -207,6 +207,7 @@ class _Tarjan:
         return self._sight
 
     def _pop_component(self, root: int) -> None:
+        """Pop the nodes down to `root` from the stack, and number them as one new component."""
         while True:
             node = self._open.pop()
             self._component[node] = self._closed

@@ -201,7 +201,7 @@ class ClosedTables(Tables):
             self._compose_renamings(part, own)
 
     def _renamed_id(self, by: GroupGenerator, part: int, own: int) -> int:
-        """Rename value `own` of variable `part` by a symmetry; return the new value's id."""
+        """Return the id of the value into which a symmetry turns value `own` of variable `part`."""
         symmetry, name = by.symmetry, self.names[part]
         who = f"the symmetry {symmetry.name}"
         value = call_model_function(who, symmetry.renamed, name, self.values[part][own])
@@ -480,7 +480,7 @@ class SymmetricSearch(Search):
         return first_counterexample(self.tables, PathLayers(layers, self.tables.breaches))
 
     def _layer_starts(self) -> Iterator[int]:
-        """Yield the index of the first state at each depth, even if the last is incomplete."""
+        """Yield the index of the first state at each depth, including an unfinished last layer."""
         start = -1
         for ordinal, parent in enumerate(self.parents):
             if parent >= start:
@@ -498,7 +498,7 @@ class SymmetricSearch(Search):
         return False
 
     def _has_step_inputs(self, row: Row, readings: frozenset[Reading]) -> bool:
-        """Return whether any (step, input ids) pair in `readings` occurs in the state `row`."""
+        """Return whether the state `row` gives some step the inputs that `readings` has for it."""
         reads = self.tables.step_reads
         steps = {step for step, _ in readings}
         return any((step, tuple(row[part] for part in reads[step])) in readings for step in steps)

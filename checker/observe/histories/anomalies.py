@@ -158,7 +158,7 @@ class Anomalies:
             self._found[kind, about] = seen.spot, Anomaly(kind, record, how, sightings, related)
 
     def has(self, kind: Kind, about: Hashable) -> bool:
-        """Return whether an anomaly of this kind was already recorded for the subject `about`."""
+        """Return whether an anomaly of this kind is recorded for `about`, such as a record."""
         return (kind, about) in self._found
 
     def sorted_by_line(self) -> list[Anomaly]:

@@ -154,7 +154,7 @@ class PageStream:
         elif got.skipped:
             page.gaps, page.skipped = (*page.gaps, Excuse.COUNTED), got.skipped
         if origin is None and records and not self.promise.allows_repeats:
-            self._link_if_repeated(page)
+            self._link_if_retry(page)
         self._attach_page(page)
         page.is_end = page.is_final and not records
         page.leads_to_final = page.is_final
@@ -169,11 +169,11 @@ class PageStream:
             own[page.cursor] = anywhere[page.cursor] = page
             self._index_cursor(page.cursor, page)
 
-    def _link_if_repeated(self, page: ReadPage) -> None:
-        """Link a cursorless page to an earlier one's parent, if its first record was sent once.
+    def _link_if_retry(self, page: ReadPage) -> None:
+        """Treat a page that was read without a cursor as a retry, if its first record repeats.
 
-        If an earlier such page of the same reader began with the same record, this page continues
-        from the same place as that one.
+        It then continues from the same place as the reader's earlier page with that first record. A
+        record that was sent more than once proves no retry, since it may be stored twice.
         """
         first = page.records[0]
         if len(first.attempts) == 1:
@@ -332,7 +332,7 @@ class ReaderState:
             if numbers and len(numbers) == len(copies):
                 return None
             number = numbers[-1] + 1 if numbers else 0
-            while number + 1 < len(copies) and self._is_excused(copies[number], page):
+            while number + 1 < len(copies) and self._may_be_next_copy(copies[number], page):
                 number += 1
             if number == len(copies):  # an excused copy came after all
                 return next((each for each in copies if each not in self.got), None)
@@ -343,11 +343,10 @@ class ReaderState:
             return None
         return None if copy in self.got or copy.begun > page.line else copy
 
-    def _is_excused(self, copy: RecordCopy, page: ReadPage) -> bool:
-        """Return whether skipping `copy` is excused, and the next copy could already be read.
+    def _may_be_next_copy(self, copy: RecordCopy, page: ReadPage) -> bool:
+        """Return whether the reader may have rightly skipped `copy` and got the record's next copy.
 
-        Each attempt to send a record may store one copy. The next attempt must have begun before
-        the page was returned.
+        That needs an excuse for the skip, and a resend that began before the page was returned.
         """
         missing = self.missing.get(copy)
         is_sent = copy.record.copies[copy.number + 1].begun < page.line

@@ -35,10 +35,7 @@ class LinePart(NamedTuple):
 
 
 def split_line(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[LinePart]:
-    """Split a line into the JSON objects that `is_wanted` accepts, and the remaining text.
-
-    Any other object is opened, because each of its fields may hold the line that the tool printed.
-    """
+    """Split a line into wanted JSON objects and other text, also searching inside other objects."""
     return split_text(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
 
 
@@ -62,7 +59,7 @@ def split_text(
 
 
 def object_at(text: str, start: int) -> tuple[Object, int]:
-    """Return the JSON object at an index, and its end. Raises RecursionError or ValueError."""
+    """Return the JSON object at `start` and its end index. Raises RecursionError or ValueError."""
     end = DECODER.raw_decode(text, start)[1]
     return orjson.loads(text[start:end]), end  # which refuses what is not UTF-8
 

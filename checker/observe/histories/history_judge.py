@@ -65,7 +65,7 @@ class Positions:
                 self.own[place] = max(began, self.own.get(place, 0))
 
     def last_own_commit(self, asked: Committed) -> int:
-        """Return the line where the group's last acknowledged commit at this node began, or 0."""
+        """Return the line on which the group's last successful commit at this node began, or 0."""
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:

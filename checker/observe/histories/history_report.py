@@ -41,20 +41,17 @@ def report_lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Itera
     yield from verdict.notes
     yield from summary_lines(verdict)
     result = format_counts(counts) or RESULTS[verdict.exit()]
-    yield f"{counted(verdict.events, 'event')}: {traffic_sentence(verdict)}; {result}"
+    yield f"{counted(verdict.events, 'event')}: {traffic_phrase(verdict)}; {result}"
 
 
-def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
+def traffic_phrase(verdict: anomalies.HistoryVerdict) -> str:
     """Return a phrase with the number of records sent, and of deliveries to all readers."""
     deliveries = "1 delivery" if verdict.delivered == 1 else f"{verdict.delivered:,} deliveries"
     return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
 
 
 def undecided_reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
-    """Return the reasons why the verdict is undecided; emptiness alone is not one of them.
-
-    If there are anomalies, a mere lack of evidence is not listed.
-    """
+    """Return the reasons to report for why a history, or a part of it, could not be judged."""
     is_told = verdict.unread or verdict.unfinished or not (verdict.anomalies or verdict.is_empty)
     return list(verdict.doubts()) if is_told else []
 
@@ -126,10 +123,7 @@ def json_report(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
 
 
 def anomaly_json(anomaly: anomalies.Anomaly) -> dict[str, object]:
-    """Return an anomaly as JSON.
-
-    Its first observation is at the top level, and all its observations are in `seen`.
-    """
+    """Return an anomaly and all its observations as JSON."""
     seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
     return {
         "kind": anomaly.kind,

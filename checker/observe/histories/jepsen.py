@@ -158,11 +158,10 @@ class JepsenKey:
     finals: dict[HistoryClient, ReadProgress] = field(default_factory=dict)
     """For each process, how far its latest read from the beginning of the key has come."""
 
-    def to_log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
-        """Mark this key's complete reads as ended; return sends and reads as a `PartitionLog`.
+    def finish_log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
+        """Return this key's sends and reads, after marking the reads that reached the key's end.
 
-        A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
-        successful send.
+        Such a read ends with `EMPTY_POLLS` empty polls, all after the last successful send.
         """
         for each in self.finals.values():
             is_idle = len(each.polls) - each.since >= EMPTY_POLLS
@@ -337,7 +336,9 @@ class JepsenHistory:
                 f"line {line}: {shorten(name)}{more} is no operation of the kafka workload, and "
                 "may have sent or read records: rename it, or remove it if it does neither"
             )
-        logs = [key.to_log(name, unlogged=bool(self._others)) for name, key in self._keys.items()]
+        logs = [
+            key.finish_log(name, unlogged=bool(self._others)) for name, key in self._keys.items()
+        ]
         for key in self._keys.values():
             finals = [each for each in key.finals.values() if each.time > key.acknowledged]
             verdict.final_readings += len({*finals, *filter(is_finished, key.finals.values())})

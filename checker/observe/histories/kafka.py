@@ -105,7 +105,7 @@ def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[s
 
 
 def is_event(found: Object) -> bool:
-    """Return whether an object has the name of one of the tools' events."""
+    """Return whether a JSON object is an event of Kafka's verifiable clients, going by its name."""
     name = found.get("name")
     return isinstance(name, str) and (name in NAMES or name == SHARED)
 

@@ -167,10 +167,10 @@ def judge_offsets(
 
 
 def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
-    """Count the records that may be from an earlier test as left out, or note them as unclear.
+    """Add to the verdict the delivered records that may come from an earlier test.
 
-    They are left out if their topic is known to be used: one of its partitions has such records
-    below an acknowledged one. Otherwise the log of their producer may be missing.
+    They count as earlier if sends may be unlogged, or if their topic has such records below an
+    acknowledged one. Otherwise they are unclear: the log of their producer may be missing.
     """
     used = {log.topic for log, _ in earlier if any(each.outcome == "ok" for each in log.sent)}
     for log, count in earlier:
@@ -225,7 +225,7 @@ class PartitionJudge:
         first = min((at for at, _ in self._cells), default=NEVER)
         others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
         below = [cell for cell in others if cell[0] < first]
-        if self._log.topic is not None and not self._can_explain(below):
+        if self._log.topic is not None and not self._may_be_unplaced_sends(below):
             self.earlier, others = below, others[len(below) :]
             self._cells |= {cell: PartitionRecord(*cell, None) for cell in below}
         for record in self._records:
@@ -263,7 +263,7 @@ class PartitionJudge:
                 PartitionRecord(None, each.value, each, due=0) for each in acknowledged
             )
 
-    def _can_explain(self, cells: list[Cell]) -> bool:
+    def _may_be_unplaced_sends(self, cells: list[Cell]) -> bool:
         """Return whether all these records can come from sends whose offset is unknown."""
         needed: defaultdict[str, int] = defaultdict(int)
         for _, value in cells:

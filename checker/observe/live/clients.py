@@ -56,10 +56,7 @@ class TopicClient(ABC):
 
     @abstractmethod
     def new_final_readers(self) -> list[TopicReader]:
-        """Return new readers for the final check of the topic.
-
-        Together they ask every node that may serve its records.
-        """
+        """Return new readers for the final check, which together ask all nodes that serve reads."""
 
     @abstractmethod
     async def consume_in_group(self, name: str, most: int) -> None:

@@ -101,7 +101,7 @@ class Access:
     """The file of the client certificate in `tls`."""
 
     def redact(self, text: str) -> str:
-        """Return the output of a server or a command, shortened and with the password masked."""
+        """Make a server's or a command's output safe to print: mask the password and shorten it."""
         return shorten(text.replace(self.password, "***") if self.password else text)
 
 
@@ -242,7 +242,7 @@ class LiveNode:
         return not is_whole and (self._lock.locked() or self.next_login_at > monotonic())
 
     def back_off(self, seconds: float, why: str) -> None:
-        """Make no new connection to this node for `seconds`."""
+        """Block new connections to this node for at least `seconds`, and keep the reason `why`."""
         self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
 
     def end_run(self, why: str) -> None:
@@ -368,7 +368,7 @@ class Nodes:
         return self.known[target]
 
     def next_node(self) -> LiveNode:
-        """Return the next node in turn, skipping those that are backing off unless all are."""
+        """Pick the next node in round-robin order, preferring those that are not backing off."""
         ready = [each for each in self.in_use if not each.is_backing_off] or self.in_use
         return ready[next(self._turns) % len(ready)]
 

@@ -50,7 +50,7 @@ class Incident(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """The incident's time: `since` for an undelivered or vanished record, else `until`."""
+        """The time at which reports place the incident, in seconds since the run began."""
         return self.since if self.symptom in {UNDELIVERED, GONE} else self.until
 
 
@@ -142,7 +142,7 @@ class Diagnosis:
         return ""
 
     def _faults_during(self, same: Sequence[Incident]) -> str:
-        """Return a phrase naming up to `SUSPECTS` faults: those that overlap most incidents."""
+        """Return a phrase that names the faults which were most often on during these incidents."""
         counts: Counter[str] = Counter()
         for each in same:
             during = (one.name for one in self._faults if one.overlaps(each.since, each.until))

@@ -80,7 +80,7 @@ class ScheduledFault(NamedTuple):
 
 
 def schedule_faults(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
-    """Yield an endless schedule: each round has every fault of the plan once, in random order."""
+    """Yield faults endlessly, in shuffled rounds, each with a random node, delay and duration."""
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
         for fault in random.sample(plan.faults, len(plan.faults)):
@@ -122,7 +122,9 @@ def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: st
             raise ValueError(where + unknown("setting", name, known))
         if name in TIMES and not (type(value) in {int, float} and 0 < value <= LONGEST):
             raise ValueError(f"{where}`{name}` has to be seconds, above 0 and up to a day")
-        if name == "nodes" and not (value and type(value) is list and all(map(_has_text, value))):
+        if name == "nodes" and not (
+            value and type(value) is list and all(map(_is_usable_string, value))
+        ):
             raise ValueError(where + NO_NODES)
 
 
@@ -134,7 +136,7 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
         raise ValueError(NO_NODES)
     is_lasting = name in LASTING or "undo" in table or "lasts" in table
     for each in ("do", "undo") if is_lasting else ("do",):
-        if not _has_text(table.get(each)):
+        if not _is_usable_string(table.get(each)):
             raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
     do, undo = (
         partial(run_command, str(table[each]), timeout) if each in table else None
@@ -145,7 +147,7 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
     return LiveFault(name, do, undo, needs_range, nodes, every, lasts)
 
 
-def _has_text(value: object) -> bool:
+def _is_usable_string(value: object) -> bool:
     """Return whether a value is a string that is not blank and has no null character."""
     return isinstance(value, str) and bool(value.strip()) and "\0" not in value
 
@@ -223,7 +225,7 @@ class Faults:
     async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
         """Inject the plan's faults one after another, until `stop` is set or an undo fails."""
         for number, turn in enumerate(schedule_faults(self._plan, seed)):
-            if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
+            if await wait_for_event(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return
             await self._inject(turn, stop)
             self.is_round_over = number + 1 >= len(self._plan.faults)
@@ -250,7 +252,7 @@ class Faults:
                 self._failed[fault.name] = error
             else:
                 self.done[fault.name] += 1
-                await is_set_within(stop, turn.lasts if fault.undo else 0)
+                await wait_for_event(stop, turn.lasts if fault.undo else 0)
         finally:  # also after a failure, since a command may fail when half of its work is done
             if left := await self._undo(fault, variables):
                 self.left = f"{self.now} could not be undone ({left}): undo it by hand"
@@ -284,7 +286,7 @@ class Faults:
         return error
 
     async def _run_action(self, action: Action, variables: Mapping[str, str], what: str) -> str:
-        """Run a fault's action; report and return why it failed, or return "" on success."""
+        """Run a fault's action. If it fails, report that and return the reason, else return ""."""
         try:
             await action(variables)
         except FaultError as error:
@@ -294,7 +296,7 @@ class Faults:
         return ""
 
 
-async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
+async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:
     """Wait at most `seconds` for an asyncio event, and return whether it is set."""
     with suppress(TimeoutError):
         await asyncio.wait_for(event.wait(), seconds)

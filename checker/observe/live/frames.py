@@ -78,7 +78,7 @@ class Cursor:
         self.data, self.at = data, 0
 
     def take(self, size: int) -> bytes:
-        """Return the next `size` bytes. Raises FrameError if there are too few."""
+        """Consume and return the next `size` bytes. Raises FrameError if there are too few."""
         start = self.at
         self.at += size
         if self.at > len(self.data):

@@ -220,9 +220,9 @@ class G3(clients.TopicClient):
     async def _committed_position(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
-        """Ask a node for the group's position as (token, decoded form), and record the call.
+        """Fetch the group's committed position in a range, and record that call in the history.
 
-        The server reveals it only when a stream is opened.
+        Returns the server's token and the position in it. Only opening a stream reveals them.
         """
         node = route.primary or self.nodes.next_node()
         start = {"kind": Start.COMMIT, "group": GROUP}
@@ -263,10 +263,7 @@ class RangeReader(TopicReader):
         self._cursor = START
 
     def _restart(self) -> None:
-        """Start again from the beginning, under a new client name.
-
-        This is needed after a merge, which makes all positions invalid.
-        """
+        """Start over under a new client name. This is for invalid positions, as after a merge."""
         self._beginnings += 1
         self.name = f"{self._first_name}.{self._beginnings}"
         self._places, self._cursor, self.got = {}, START, set()

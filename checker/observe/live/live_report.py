@@ -61,7 +61,7 @@ class LiveResult:
         return Exit.UNDETERMINED if is_open else Exit.OK
 
     @property
-    def word(self) -> str:
+    def headline(self) -> str:
         """Return the verdict in a few words, such as `2 lost` or `no anomaly`."""
         return history_report.format_counts(self.anomaly_counts) or RESULTS[self.exit]
 
@@ -110,7 +110,7 @@ class LiveResult:
         if total := sum(losses.values()):
             yield f"{total:,} lost: " + ", ".join(f"{n:,} {each}" for each, n in losses.items())
 
-    def told(self, incident: Incident) -> str:
+    def describe(self, incident: Incident) -> str:
         """Return an anomaly as a sentence, without the name of the run's only topic."""
         return incident.anomaly.text.replace(f" in {self.ran.topic}", "")
 
@@ -126,13 +126,13 @@ def report_lines(result: LiveResult) -> Iterator[str]:
     yield from filter(None, [result.cause, *result.doubts, result.setting])
     for same in result.diagnosis.symptoms.values():
         for each in same[:SHOWN]:
-            yield f"{each.anomaly.first.spot}: {each.title}: {result.told(each)}"
+            yield f"{each.anomaly.first.spot}: {each.title}: {result.describe(each)}"
         if len(same) > SHOWN:
             yield f"and {len(same) - SHOWN:,} more {same[0].title}"
     yield from filter(None, [*result.summary, result.remains])
     yield f"history: {result.history}"
     yield f"page: {result.page}"
-    yield f"{history_report.traffic_sentence(result.verdict)}; {result.word}"
+    yield f"{history_report.traffic_phrase(result.verdict)}; {result.headline}"
 
 
 def wrap_line(line: str) -> list[str]:
@@ -195,7 +195,7 @@ def junit_report(result: LiveResult) -> str:
 def markdown_report(result: LiveResult) -> str:
     """Return the text report as a Markdown list under a heading, for a CI job's summary."""
     items = "".join(f"- {escape(each)}\n" for each in report_lines(result))
-    return f"## Live test: {result.word}\n\n{items}"
+    return f"## Live test: {result.headline}\n\n{items}"
 
 
 def github_annotations(result: LiveResult) -> Iterator[str]:
@@ -205,4 +205,4 @@ def github_annotations(result: LiveResult) -> Iterator[str]:
             "error", escape_text(result.diagnosis.cause), title="likeliest cause"
         )
     for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
-        yield github_annotation("error", escape_text(result.told(each)), title=each.title)
+        yield github_annotation("error", escape_text(result.describe(each)), title=each.title)

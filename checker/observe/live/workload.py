@@ -65,8 +65,7 @@ class Workload:
     async def _produce(self, name: str) -> None:
         """Send a few records, usually all with the same key.
 
-        One key is preferred because in protocol generation G1, only then does a refusal prove that
-        nothing was stored.
+        In protocol G1, a refusal proves that nothing was stored only if the batch has one key.
         """
         random = self._random
         size, is_mixed = random.choice(BATCHES), not random.randrange(4)

@@ -95,7 +95,7 @@ class Tracer:
             yield event
 
     def _traced_records(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
-        """Yield (index, `Trail`) for each record whose value is that of a client's anomaly."""
+        """Yield the index and the `Trail` of each of these records that an anomaly is about."""
         for at, each in enumerate(records):
             if isinstance(each, dict) and isinstance(each.get("value"), str):
                 yield from ((at, trail) for trail in self._by_value.get(each["value"], ()))

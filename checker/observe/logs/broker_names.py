@@ -107,7 +107,7 @@ class BrokerNames:
         return dict(pairs) if is_map else pairs
 
     def _rename_in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
-        """Replace the broker names in a list, in place, unless all are already strings."""
+        """Convert the broker names in a list to strings, in place."""
         for each in as_list(names):
             if type(each) is not str:
                 names[:] = map(self._assign_name, names)
@@ -140,7 +140,7 @@ def as_list(term: object) -> list[Any]:
 
 
 def node_of(name: object) -> str | None:
-    """Return the Erlang node in a broker name: the last string with an @, else a final string."""
+    """Return the part of a structured broker name that seems to be its Erlang node, or None."""
     parts = list(json_scalars(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None

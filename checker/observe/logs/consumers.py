@@ -62,7 +62,7 @@ class Consumers:
         if range_id not in self._sources:
             self._sources[range_id] = RangeProgress()
             if len(self._sources) > RANGES:
-                self._check_range(*self._sources.popitem(last=False))
+                self._warn_if_skipped(*self._sources.popitem(last=False))
         return self._sources[range_id]
 
     def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
@@ -131,11 +131,11 @@ class Consumers:
     def check_and_forget(self, topic: str | None = None) -> None:
         """Warn of skipped records in all ranges, or in a deleted `topic`, and forget the ranges."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
-            self._check_range(each, self._sources.pop(each))
+            self._warn_if_skipped(each, self._sources.pop(each))
         for at in [one for one in self._read if one[0].topic == topic]:
             del self._read[at]
 
-    def _check_range(self, range_id: RangeId, source: RangeProgress) -> None:
+    def _warn_if_skipped(self, range_id: RangeId, source: RangeProgress) -> None:
         """[RDG-20] Warn if a consumer skipped records of a range and was not told so.
 
         A consumer must be told of expired records too.

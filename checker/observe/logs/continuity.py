@@ -250,8 +250,7 @@ def seals_mismatch(
 ) -> Mismatch | None:
     """Return a mismatch if unlogged seals cannot lead from the range state `last` to `now`.
 
-    The reference records a seal for each segment that is active in `last` and sealed in `now`. The
-    unlogged calls in `may` can follow.
+    The other unlogged calls in `may` can follow the seals.
     """
     front, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
     for each, segment in now.segments:

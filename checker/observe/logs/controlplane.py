@@ -82,7 +82,7 @@ class CommandLog:
     def load_snapshot(self, event: LogEvent) -> Mapping[SegmentId, Segment]:
         """Continue the replay from a snapshot of the control plane, and return its segments.
 
-        If the replay has already reached the snapshot's index, compare the two instead.
+        If the replay is already that far, only compare it with the snapshot, and return no segment.
         """
         index = count(field(event.fields, "index", ""), "index")
         stamp = parse_stamp(field(event.fields, "state", ""), "state")

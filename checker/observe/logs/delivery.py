@@ -164,7 +164,7 @@ class DeliveryChecker:
                 del self._ranges[segment_id.range_id]
 
     def note_omission(self, omission: Omission, duty: RangeDuty) -> None:
-        """Queue the offsets that a page omits for a later check against the acknowledgements."""
+        """Queue a page's omitted offsets for a later check, and run the oldest check if due."""
         self._waiting.append((self._count, omission, duty))
         self._advance_window()
 

@@ -238,7 +238,7 @@ class FrontendLog:
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
     def _note_learned_ends(self, seen: LoggedCall, front: Frontend, before: Stamp) -> None:
-        """[RFR-35] Note each range whose real end this call reveals, until `RANGES` are noted.
+        """[RFR-35] Note the ranges whose real end the frontend learns from this call.
 
         The call is rerun with all offset counters marked as guesses, to see which it confirms.
         """
@@ -291,7 +291,7 @@ class FrontendLog:
         return [replace(each, options=options) for each in outcome] if is_free else outcome
 
     def _count_view(self, read: Read | None) -> None:
-        """Count an installed view as checked, or as unchecked if the state it read is unknown."""
+        """Count an installed view in the report, as unchecked if what it read is unknown."""
         reason = "the control plane is not known at the index that was read" if read is None else ""
         self._report.tally["views", reason] += 1
 

@@ -132,7 +132,7 @@ class Numbering:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
             self._report.add_flaw("gap", Exit.UNDETERMINED, said)
             event.header.has_gap = True
-        is_lost |= self._check_time_order(event, last)
+        is_lost |= self._report_if_out_of_order(event, last)
         begun = place.time if number == 1 else last.begun
         time = place.time if number is None else -inf
         self._last[role] = LastEvent(incarnation, number, self.damaged, event.header, begun, time)
@@ -141,10 +141,10 @@ class Numbering:
         event.is_behind_gap = is_lost
         return True
 
-    def _check_time_order(self, event: LogEvent, last: LastEvent) -> bool:
-        """Report an event that is far older than its node's last one, and return whether it is.
+    def _report_if_out_of_order(self, event: LogEvent, last: LastEvent) -> bool:
+        """Report an unnumbered event that is far older than the previous event of its node.
 
-        This is for events without a sequence number.
+        Returns whether it was reported.
         """
         if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
@@ -323,7 +323,7 @@ class LogFile:
         return is_whole
 
     def _report_unmatched(self) -> None:
-        """Report text that no mapping rule matched, if the file has had a footer."""
+        """Report text that fits no mapping rule as a possible lost event, once a footer is read."""
         if self._unfit and self._has_footer:
             said = "text here fits no rule, and may be a damaged event: name other text in the"
             said += " mapping's `skip`, or give the footer the number of events"
@@ -420,7 +420,7 @@ def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
 
 
 def is_logger_suffix(behind: str) -> bool:
-    """Return whether the text after a JSON object looks like a logger's `{...}`, not an event."""
+    """Return whether the text after a JSON object looks like a logger's metadata, not an event."""
     is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 

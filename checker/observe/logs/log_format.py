@@ -141,10 +141,9 @@ def parse_header(line: Line) -> LogHeader:
 
 
 def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
-    """Parse JSON, keeping large integers exact.
+    """Parse JSON, keeping large integers exact. Raises orjson's JSONDecodeError.
 
-    Raises the JSONDecodeError of orjson. A hole in the protocol lets offsets double, and orjson
-    would round those beyond 64 bits.
+    A hole in the protocol lets offsets double, and orjson would round those beyond 64 bits.
     """
     found = loads(raw)
     return json.loads(raw) if LONG in raw.translate(ZEROS) else found

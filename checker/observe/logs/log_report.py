@@ -160,13 +160,13 @@ class LogReport:
     """Whether any event lacked its sequence number `n`."""
 
     def note_header(self, header: LogHeader) -> None:
-        """Note a header's clock skew and logged kinds, and add the user's repairs to it."""
+        """Note a header's clock skew and logged kinds, and add the user's repairs to the header."""
         header.repairs |= self.repairs
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
     def register_node(self, role: str, place: EventPlace, header: LogHeader) -> None:
-        """Record a node under its role (up to `KEPT`), and the event kinds its header omits."""
+        """Record a node's role, and which kinds of that role's events the node does not log."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.

@@ -219,11 +219,7 @@ def judge_call(
 
 
 def allowed_variations(op: str) -> str:
-    """Return a description of the ways in which a call may differ from the reference.
-
-    These are the choices that the specification leaves open (freedoms), and the remedies of
-    findings.
-    """
+    """Return a phrase naming the freedoms and remedies that let a call vary from the reference."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     findings = sorted({name for each in remedied_calls().get(op, ()) for name in each.findings})
     named = ("the freedom", freedoms), ("the remedy of", findings)

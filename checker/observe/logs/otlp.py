@@ -37,9 +37,9 @@ def replace_surrogates(raw: bytes) -> bytes:
 
 
 def log_records_in(request: Line) -> Iterator[Line]:
-    """Yield each OpenTelemetry log record with its resource and scope; drop 0 or null fields.
+    """Yield each log record of an OpenTelemetry request, with its resource and scope added.
 
-    Raises MalformedError if the structure around the records is invalid.
+    Fields that are 0 or null are left out. Raises MalformedError if the structure is invalid.
     """
     for resource in objects_under(request, "resourceLogs"):
         shared = pairs_to_dict(resource.get("resource"), "attributes")

@@ -59,7 +59,7 @@ class OffsetSpan(NamedTuple):
 
 
 def widen_span(spans: dict[str, OffsetSpan], new: OffsetSpan) -> None:
-    """Widen the span in `spans` of the store that logged `new`, so that it covers `new` too."""
+    """Widen a store's entry in `spans` to cover `new`, a span of offsets that the store logged."""
     old = spans.get(new.place.node, new)
     spans[new.place.node] = OffsetSpan(min(old.start, new.start), max(old.end, new.end), new.place)
 
@@ -195,7 +195,7 @@ def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPla
 
 
 def conflicting_appends(facts: SegmentFacts) -> Iterator[tuple[EventPlace, str]]:
-    """Yield (event, text) where a non-primary's acknowledged offsets overlap another store's."""
+    """Yield (event, message) where a non-primary acknowledged offsets that another store took."""
     for (store, own), (other, span) in product(facts.confirmed.items(), facts.appended.items()):
         is_shared = store != other and max(own.start, span.start) < min(own.end, span.end)
         if is_shared and facts.listed and store != facts.listed[0]:

@@ -118,12 +118,12 @@ class Segments:
             begins, ends = zip(*self._gaps[:2], strict=True)
             self._gaps[:2] = [(min(begins), max(ends))]
 
-    def _has_gap(self, since: float, until: float = inf) -> bool:
+    def _may_lack_commands(self, since: float, until: float = inf) -> bool:
         """Return whether commands may be missing from the log between two times."""
         return any(begin < until and since < end for begin, end in self._gaps)
 
     def note_snapshot(self, event: LogEvent, listed: Mapping[SegmentId, Segment]) -> None:
-        """Record the active segments of a control plane snapshot, unless already registered."""
+        """Treat each active segment of a control plane snapshot as registered, if it is not yet."""
         for one, segment in listed.items():
             if segment.length is None and not (facts := self.facts_of(one, event.until)).registered:
                 facts.registered = segment.start_offset, event.place
@@ -218,7 +218,7 @@ class Segments:
         """Note that the control plane deleted a segment, unless the deletion is a repeat."""
         facts = self.facts_of(one, event.until)
         is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
-        if is_over and not self._has_gap(facts.deleted.time if facts.deleted else inf):
+        if is_over and not self._may_lack_commands(facts.deleted.time if facts.deleted else inf):
             return  # [REP-10] a range's last segment stays listed, and may be deleted again
         facts.deleted = event.place
         if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
@@ -232,7 +232,11 @@ class Segments:
                 facts.deleted = facts.deleted or event.place
 
     def note_drop(self, event: LogEvent, segment_id: SegmentId) -> None:
-        """Record that a store dropped a known segment, if its log has every append and copy."""
+        """Record that a store dropped its copy of a segment.
+
+        The event is ignored if the segment is unknown, or if the store does not log all appends and
+        copies: it could then get the segment back unnoticed.
+        """
         if segment_id in self._facts and event.header.kinds >= GROWING:
             self.facts_of(segment_id, event.until).dropped[event.node] = event.place
 
@@ -369,11 +373,7 @@ class Segments:
         return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
 
     def _timely_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
-        """Return the store events that confirm a reported answer, and are early enough.
-
-        `claim` is another node's report of that answer. An event is early enough if it may have
-        come before the report, given the clock skew.
-        """
+        """Return the store events that match a reported answer and may precede that report."""
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
         return [each for each in self._matching_answers(claim, facts) if each.time <= latest]
 
@@ -435,7 +435,7 @@ class Segments:
         begun = facts.opened - self._report.margin
         if not self._forgotten < begun < claim.until or facts.is_reused:
             return "the log does not show how the segment began"
-        if claim.sort == "length" and self._has_gap(begun - 1):
+        if claim.sort == "length" and self._may_lack_commands(begun - 1):
             return "commands are missing"
         if self._timely_answers(claim, facts):
             return STRANGER  # a frontend may keep the replicas of a heal that was lost (HEA-2)
@@ -455,10 +455,10 @@ class Segments:
         That is possible if its refused registration may be among the commands that are missing from
         the log.
         """
-        if not self._has_gap(self._created.get(one.range_id, -inf)):
+        if not self._may_lack_commands(self._created.get(one.range_id, -inf)):
             return False
         before = self._facts.get(SegmentId(one.range_id, Sequence(one.seq - 1)))
-        return not (before and before.registered) or self._has_gap(
+        return not (before and before.registered) or self._may_lack_commands(
             min(before.opened, begun - STALE)
         )
 
@@ -496,7 +496,7 @@ class Segments:
             if loss is facts.overwritten or not came or came.time <= since + self._report.margin:
                 since = min(since, loss.acknowledged.time - self._report.margin - LAG)
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
-        if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
+        if self._may_lack_commands(since, facts.latest + self._report.margin if is_final else inf):
             return "commands are missing"
         return self._why_reversible(segment_id, facts, loss) if loss else ""
 
@@ -597,7 +597,7 @@ class Segments:
         return (
             "command" in header.kinds
             and (is_over or last.place.time > until)
-            and not self._has_gap(facts.registered[1].time, until)
+            and not self._may_lack_commands(facts.registered[1].time, until)
             and not omission.may_follow(facts.deleted, margin)
         )
 

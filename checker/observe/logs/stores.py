@@ -123,7 +123,7 @@ class StoreJudge:
 
 
 def is_written_back(event: LogEvent, before: CopyState, after: CopyState) -> bool:
-    """[REP-20] Return whether a `copy` event extends a fenced copy, with the repair write-back."""
+    """[REP-20] Return whether an event extends a fenced copy as the repair `write-back` allows."""
     is_growing = event.name == "copy" and before.is_fenced and after.end > before.end
     return is_growing and "write-back" in event.header.repairs
 

@@ -75,21 +75,17 @@ class SeedFailure:
         return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
 
 
-def cause_of(run: SeedRun) -> tuple[str, str] | None:
+def mismatch_cause(run: SeedRun) -> tuple[str, str] | None:
     """Return the call name and the clause of a run's mismatch, or None if it has none."""
     return run.departure and (run.departure.op, run.departure.mismatch.clause)
 
 
 def failure_signature(run: SeedRun) -> tuple[object, ...]:
-    """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
-
-    The key is the mismatch's call, clause and field, and whether the call crashed. Without a
-    mismatch, it only says whether the run showed a known failure.
-    """
+    """Return a key that identifies a run's failure, so that shrinking keeps the same failure."""
     if run.departure is None:
         return (bool(run.known),)
     reply = getattr(run.steps[run.departure.step], "reply", None)
-    return cause_of(run), short_path(run.departure.mismatch.path), isinstance(reply, Crashed)
+    return mismatch_cause(run), short_path(run.departure.mismatch.path), isinstance(reply, Crashed)
 
 
 def replay_with(run: SeedRun, member: LocalMember, schedule: Schedule | None = None) -> SeedRun:
@@ -290,7 +286,7 @@ class Campaign:
         self.judged.update(run.judged)
         self.unjudged |= run.unjudged
         self.known.update(run.known)
-        if cause := cause_of(run):
+        if cause := mismatch_cause(run):
             known = self.departures.setdefault(cause, SeedFailure(run, None, 0))
             known.seeds += 1
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):

@@ -108,9 +108,9 @@ class Clients:
         self.history.append({outcome: number, "time": self._time, **fields})
 
     def _log_outcome(self, request: str, outcome: str, *rank: float) -> None:
-        """Record a request's outcome in `served`, with a `rank` that is higher if better.
+        """Record the outcome of a scheduled action's request, so that two runs can be compared.
 
-        Requests that belong to no action of the schedule are skipped.
+        A higher `rank` means a better outcome. Requests outside the schedule are skipped.
         """
         if self._action:
             request = f"{request} at {self._name}"

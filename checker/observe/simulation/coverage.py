@@ -78,7 +78,10 @@ def insert_markers(
 
 @cache
 def instrumented_reference() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
-    """Return the branches and marked code of the reference's undecorated top-level functions."""
+    """Compile the reference with a coverage probe in each branch, without installing that code.
+
+    Returns the branches, and the new code of each undecorated top-level function.
+    """
     branches: list[CoveragePoint] = []
     codes: dict[FunctionType, CodeType] = {}
     for chapter in CHAPTERS:

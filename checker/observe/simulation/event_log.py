@@ -36,14 +36,11 @@ class Unlogged:
         self._counts: Counter[tuple[object, str | None]] = Counter()
 
     def count(self, life: object, name: str) -> None:
-        """Count one omitted event for `life`, the pair of a node and its incarnation."""
+        """Count an event that the log omits. `life` is its node and that node's incarnation."""
         self._counts[life, COUNTED.get(name)] += 1
 
     def field(self, life: object) -> Line:
-        """Return the field `unlogged` for the next event of `life`, a (node, incarnation).
-
-        It counts the calls that the log has omitted since the frontend last started.
-        """
+        """Return the `unlogged` field, which counts the calls omitted since a frontend started."""
         counts = {each: self._counts[life, each] for each in self._kinds}
         return {"unlogged": counts} if counts else {}
 

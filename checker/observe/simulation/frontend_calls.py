@@ -57,7 +57,7 @@ class Host(Protocol):
     happenings: list[Happening]
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command to the control plane."""
+        """Send a command to the control plane, and return the sender's new view and the reply."""
 
     def flush_changes(self, *, is_in_call: bool) -> list[Happening]:
         """Add the buffered changes of control plane and stores to the run, and return them."""

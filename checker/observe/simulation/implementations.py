@@ -151,7 +151,7 @@ class AdapterMember:
         self.takes_logs, self.is_local = self._can.view == "log", False
         hashing: dict[str, Any] = {}
         if self._can.position == "oracle":
-            hashing["position_fun"] = cache(self._position)
+            hashing["position_fun"] = cache(self._ask_position)
         if self._can.placement == "oracle":
             ranking = cache(self._ranking)
             hashing["rank_fun"] = lambda segment_id, broker: -ranking(segment_id).index(broker)
@@ -233,7 +233,7 @@ class AdapterMember:
             "value"
         )
 
-    def _position(self, key: bytes | None, size: int) -> Position:
+    def _ask_position(self, key: bytes | None, size: int) -> Position:
         """Ask the adapter for the position of a key in a keyspace of this size."""
         args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
         return POSITION.decode(self._ask_hashing("position", args), "position")

@@ -14,12 +14,10 @@ from malachi_model.spec.premises import clause_cited, in_words
 
 
 def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
-    """Add the first violation to `run.harm`, unless the run has a mismatch, harm or repairs.
+    """Check the invariants on a run's events, and add the first violation to `run.harm`.
 
-    Isolated harm does not count here, because it causes no other violation.
-
-    Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
-    are judged by the guarantees to clients, and by the invariants of their repairs.
+    A run that already has a mismatch, or harm that is not isolated, is skipped. So is a run with
+    repairs, because these invariants describe the rules without repairs.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]

@@ -32,9 +32,10 @@ def play(
     until_departure: bool = False,
     needs_steps: bool = True,
 ) -> SeedRun:
-    """Play a schedule with `members` as frontends; `until_departure` stops at a mismatch.
+    """Play a schedule with `members` as the frontends, and return the record of the run.
 
-    Without `needs_steps`, a run of the reference alone records no steps, which is faster.
+    With `until_departure`, it stops at the first mismatch. Without `needs_steps`, a run of the
+    reference alone records no steps, which is faster.
     """
     is_detailed = needs_steps or any(each.own for each in members)
     cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
@@ -83,7 +84,7 @@ def open_frontends(cluster: Simulation) -> None:
 def client_history_lines(run: SeedRun) -> Iterator[dict[str, Any]]:
     """Yield the lines of a run's client history.
 
-    The format cannot say that a topic is deleted, so the history ends there, without a footer.
+    The format cannot express a topic's deletion, so a deletion ends the history, without a footer.
     """
     clients = Clients(run)
     yield {"format": native.FORMAT}
@@ -93,7 +94,7 @@ def client_history_lines(run: SeedRun) -> Iterator[dict[str, Any]]:
 
 
 def run_audit(cluster: Simulation) -> None:
-    """Run the audit of the random runs, and then the final readings through every frontend."""
+    """End a run with its audit: without faults, every frontend must take writes and serve reads."""
     cluster.note(CALM)
     cluster.run_lines(*audit_lines(cluster.situation(), PAGES), "service is due")
     cluster.is_final, now = True, cluster.situation()

@@ -45,7 +45,7 @@ class ScheduleShrinker:
         return self.smallest is schedule
 
     def _remove_blocks(self, size: int) -> None:
-        """Drop each block of `size` actions, last to first, if the schedule still fails."""
+        """Remove each block of `size` actions without which the schedule still fails."""
         for end in range(len(self.smallest.actions), 0, -size):
             actions = self.smallest.actions
             if rest := actions[: max(0, end - size)] + actions[end:]:

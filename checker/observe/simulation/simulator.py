@@ -64,7 +64,7 @@ After that, the produce is retried only when the cluster settles.
 FEW = 200
 """The number of records above which the checks that scan all records run less often.
 
-See `is_check_due`.
+See `request_check`.
 """
 RANGES = 24
 """No range is split or merged once the control plane lists this many."""
@@ -203,17 +203,17 @@ class Simulation(Traced):
         offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
         is_defensive = action.name == "move_segment" and self.run.schedule.shape.is_defensive
         if is_defensive and self._dice.flip(0.5):
-            self._show_no_replicas(action.frontend, now)
+            self._refresh_without_replicas(action.frontend, now)
         elif lines := [each for each in offered if not LEFT_OUT.search(each)]:
             line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
             task = parse_task(line, is_atomic=False)
             self._used = self._used.after(task, self.setup.frontends)
             self.step(task, action)
 
-    def _show_no_replicas(self, frontend: int, now: Situation) -> None:
-        """Pick a fully copied segment, if any; drop its replicas, refresh, and restore them.
+    def _refresh_without_replicas(self, frontend: int, now: Situation) -> None:
+        """Let a frontend refresh while a segment briefly has no replicas, to test that it copes.
 
-        No real operator does that. The segment's copies are whole, so none is named too early.
+        It picks only a segment whose copies are complete, so that listing them again is safe.
         """
         name, other = self.setup.frontends[frontend], self.setup.frontends[frontend - 1]
         whole = [
@@ -232,7 +232,7 @@ class Simulation(Traced):
             return self.setup.options.position_fun is BLANK.options.position_fun
         if kind == "reshape":
             return len(now.listed.ranges) < RANGES
-        return name == "consume" or kind not in {"read", "heal"} or self.is_check_due(kind)
+        return name == "consume" or kind not in {"read", "heal"} or self.request_check(kind)
 
     def run_lines(self, *lines: str) -> None:
         """Run script lines without faults, delivering each one's messages before the next."""
@@ -269,7 +269,7 @@ class Simulation(Traced):
             self.note(task.words)
         self.events_of_task(task, None)
         if self.control.ring != before.ring:
-            self._record_move(before)
+            self._record_migrations(before)
         self.end_step()
         self.time = self.surroundings.now
         for each in () if task.is_whole else self.following:
@@ -283,7 +283,7 @@ class Simulation(Traced):
             self.run.triggered |= dict.fromkeys(range(earlier, len(self.events)), holes)
         self.judge(task.words, action.seed if action else 0, is_wrong=task.is_wrong)
 
-    def _record_move(self, before: View) -> None:
+    def _record_migrations(self, before: View) -> None:
         """Record the end of the migration of each topic that a new vnode has taken over."""
         self.run.steps_until_move = len(self.run.steps)
         (new,) = {*self.control.vnodes} - {*before.vnodes}
@@ -312,11 +312,11 @@ class Simulation(Traced):
 
     # Long runs
 
-    def is_check_due(self, work: str) -> bool:
-        """Count a request for the costly check named `work`; return whether to run it now.
+    def request_check(self, work: str) -> bool:
+        """Count a request for the costly check named `work`, and return whether to run it now.
 
-        With n times `FEW` records, it runs every n-th time. The final check of a run always
-        includes it, and so finds any lasting harm.
+        With n times `FEW` records, every n-th request is granted. At the end of a run all are, so
+        that lasting harm is found.
         """
         self._waited[work] += FEW
         if self._waited[work] < len(self.history.written) and not self.is_final:
@@ -327,7 +327,7 @@ class Simulation(Traced):
     def report_copy_counts(self) -> None:
         """Tell the checker of client guarantees how many copies each record has, if that is due."""
         self._has_lost = False
-        if self.is_check_due("copies"):
+        if self.request_check("copies"):
             super().report_copy_counts()
 
     def report(self, fact: Fact) -> None:
@@ -335,7 +335,7 @@ class Simulation(Traced):
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
-            if fact.consumer and not self.is_check_due("reads"):
+            if fact.consumer and not self.request_check("reads"):
                 fact = replace(fact, is_judged=False)
         elif type(fact) is Checked and fact.holds:
             return
@@ -344,7 +344,10 @@ class Simulation(Traced):
     # Faults
 
     def _draw_fault(self, fault: str, times: float) -> bool:
-        """Draw whether `fault` strikes, at `times` the usual rate; the action must allow it."""
+        """Decide at random whether `fault` strikes, at `times` the usual rate.
+
+        It never strikes unless the current action allows that fault.
+        """
         is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
         return is_hit and self._action is not None and fault in self._action.faults
 
@@ -384,7 +387,7 @@ class Simulation(Traced):
         """Do nothing; `DetailedSimulation` adds the text to the run's description."""
 
     def end_step(self) -> None:
-        """Do nothing; this hook is called after the tasks of each step."""
+        """Do nothing; `DetailedSimulation` records the changes of the finished step here."""
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
         """Check the queued facts for broken guarantees and repairs. `words` describes the step."""

@@ -107,7 +107,7 @@ def translate_to_ir(source: str, constants: Mapping[str, object], called: set[st
 
 
 def _define(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
-    """Return a function's LLVM IR: exported if `is_called` (from Python), and otherwise inlined."""
+    """Return a function's LLVM IR. It is exported if Python calls it, and otherwise inlined."""
     linkage, inlined = ("", "") if is_called else ("internal", "alwaysinline")
     given = ", ".join(f"i64 %{each}" for each in parameters)
     return f"define {linkage} i64 @kernel.{name}({given}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"

@@ -342,10 +342,7 @@ def room_left(context: int) -> int:
 
 
 def rows_that_fit(context: int) -> int:
-    """Return how many more states can be expanded before a buffer may overflow.
-
-    The buffers are those for successors and for cache misses.
-    """
+    """Return how many more states can be expanded before successors or misses fill a buffer."""
     misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
     return min(
         room_left(context) // max(1, load(context, OUT_MARGIN)),
@@ -429,7 +426,7 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
 
 
 def has_outcomes(information: int) -> bool:
-    """Return whether the outcome count that a cache entry encodes in `information` is not 0."""
+    """Return whether the cache entry `information` has at least one outcome."""
     return information & (COUNT_MASK << COUNT) != 0
 
 
@@ -632,10 +629,7 @@ def tally_misses(context: int) -> int:
 
 
 def distribute(context: int) -> int:
-    """Distribute the states from index FIRST to LAST over two output buffers, by their hashes.
-
-    There is one buffer for each half of the visited set.
-    """
+    """Copy each state from index FIRST to LAST to the buffer for its half of the visited set."""
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
     route_states(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
     return 0
@@ -684,7 +678,7 @@ def rehash_cache(context: int) -> int:
 
 
 def find_matches(context: int) -> int:
-    """Add to HITS each index in range(FIRST, LAST) whose state's masked bits equal a pattern.
+    """List in HITS the states from index FIRST to LAST that match a bit pattern.
 
     The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
     """

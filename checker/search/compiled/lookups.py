@@ -103,7 +103,7 @@ class RuleEvaluator:
         return changes
 
     def checksum(self) -> int:
-        """Return a checksum of all recorded results of the rules."""
+        """Fold the newly recorded results of the rules into the running checksum, and return it."""
         self._sum = crc32(self._answered, self._sum)
         self._answered = array("q")
         return self._sum
@@ -127,10 +127,10 @@ class RuleEvaluator:
             place = end
         return True
 
-    def check_fit(self) -> bool:
-        """Return whether every value id still fits its bit field; call it after each batch.
+    def finish_batch(self) -> bool:
+        """End a batch of evaluations, and return whether all value ids still fit the bit layout.
 
-        If not, the latest outcomes are saved, to be packed again in a wider layout.
+        If not, the batch's outcomes are saved, to be packed again in a wider layout.
         """
         fits = self.layout.has_room_for([len(values) for values in self.tables.values])
         if not fits:
@@ -190,7 +190,7 @@ class PredicateEvaluator:
         self.judges.mark_reached(goal)
         return self._outcome
 
-    def check_fit(self) -> bool:
+    def finish_batch(self) -> bool:
         """Return True: predicates create no new values, so the bit layout stays wide enough."""
         return True
 
@@ -209,8 +209,8 @@ class Evaluator(Protocol):
     def evaluate(self, who: int, words: Words) -> Records:
         """Return the outcomes of the step or predicate number `who` for the key `words`."""
 
-    def check_fit(self) -> bool:
-        """Return whether the ids of all values created so far fit into a packed state."""
+    def finish_batch(self) -> bool:
+        """End a batch of evaluations, and return whether all value ids still fit the bit layout."""
 
 
 class LayoutFullError(Exception):
@@ -308,7 +308,7 @@ class ResultCache:
                 information |= (outcomes << k.COUNT) | start
                 start += outcomes
             entries.append(information)
-        if not self.answers.check_fit():
+        if not self.answers.finish_batch():
             # An id that is too wide may not even fit into a word.
             raise LayoutFullError
         self._append_outcomes(array("Q", made))
@@ -465,7 +465,11 @@ class GroupedCache(ResultCache):
         return GroupedCache(self._steps, groups)
 
     def _evaluate_steps(self, count: int, moved: int) -> None:
-        """Cache the missing results of the groups' steps, or of their guards if `moved` > 0."""
+        """Evaluate and cache the steps' results that the first `count` new group keys need.
+
+        `moved` is added to each step's number: 0 selects the step's rule, and the number of the
+        first guard selects its guard.
+        """
         view, steps = self._context.view, self._steps
         view[k.NEXT], view[k.MOVED] = 0, moved
         while view[k.NEXT] < count:

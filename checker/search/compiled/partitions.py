@@ -126,7 +126,7 @@ class Buffers:
         self._tallies.put(0, [0] * self._askers)
 
     def successors_for(self, partition: int) -> tuple[int, int]:
-        """Return address and count of the successors buffered for one half of the visited set."""
+        """Return the address and count of the successors buffered for a half of the visited set."""
         view = self.context.view
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
@@ -230,7 +230,7 @@ class Partition:
         return HALF << self._bits
 
     def index_growth(self, rows: int) -> int:
-        """Return the extra bytes that the hash index needs to take `rows` more states, or 0."""
+        """Return the bytes that doubling the hash index costs, or 0 if `rows` more states fit."""
         return self.index_bytes if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def estimate_bytes(self, rows: int) -> int:
@@ -333,7 +333,7 @@ class RamBudget:
         self._first_bits = FIRST_BITS
 
     def presize(self, states: int) -> None:
-        """Choose the first size of the hash index for `states` states, if memory is plentiful."""
+        """Make future hash indexes start at a size for `states` states, if memory is plentiful."""
         if self.folder is None and min(self.most, address_space_left()) > PLENTY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
             self._first_bits = max(FIRST_BITS, bits)
@@ -415,7 +415,7 @@ def memory_budget(
 
 
 def memory_allowed(root: Path = Path("/")) -> int:
-    """Return the bytes that the machine and its control groups allow, less a share for others."""
+    """Return how many bytes a search may use: most of what the machine and its cgroups allow."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
 

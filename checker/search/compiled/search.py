@@ -204,10 +204,12 @@ class Compiled:
         """Stop the search as unfinished, and report that memory or disk space ran out."""
         if isinstance(error, MemoryError):
             self.stopped_by = "memory"
-            self._say(f"no memory for more states: {str(error) or 'the system grants none'}")
+            self._give_warning(
+                f"no memory for more states: {str(error) or 'the system grants none'}"
+            )
         else:
             self.stopped_by = "disk"
-            self._say(disk_full_text(self._budget.folder, error))
+            self._give_warning(disk_full_text(self._budget.folder, error))
 
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check invariants and goals on these states, and return whether an invariant is broken."""
@@ -264,10 +266,7 @@ class Compiled:
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
 
     def _regroup(self) -> None:
-        """Regroup the steps to share more cache look-ups, if the layer is big enough to sample.
-
-        The groups are chosen from a sample of the states.
-        """
+        """Regroup the steps to share more cache look-ups, if the layer is big enough to sample."""
         first, end, parts = self.bounds[-1][0], self._to[0], range(len(self.tables.names))
         if end - first < SAMPLE:
             return
@@ -325,21 +324,26 @@ class Compiled:
             try:
                 self._write_checkpoint()
             except OSError as error:
-                self._say(f"a new checkpoint cannot be written; the last one stays valid: {error}")
+                self._give_warning(
+                    f"a new checkpoint cannot be written; the last one stays valid: {error}"
+                )
         self.bounds.append(self._to)
         return False
 
-    def _say(self, what: str) -> None:
+    def _give_warning(self, what: str) -> None:
         """Pass a message to the warning callback, if there is one."""
         if self._warn is not None:
             self._warn(what)
 
     def _spill_or_stop(self) -> str | None:
-        """Make room for another round, or warn and return what ran out: `memory` or `disk`."""
+        """Make room for another round of successors, and return None if that succeeds.
+
+        Otherwise warn, and return what ran out: `memory` or `disk`.
+        """
         stop = self._budget.make_room_or_stop(self.partitions, PARTITIONS * self._room)
         if stop is None:
             return None
-        self._say(stop.sentence)
+        self._give_warning(stop.sentence)
         return stop.reason
 
     def _expand(self, context: int) -> None:
@@ -539,7 +543,7 @@ def counterexample_of(search: Compiled) -> Trace | None:
         hits = _predecessors(search, layer, marked[-1])
         for breach in breaches if number == 0 else ():
             for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
-                hits = _merge_hits(hits, _states_with(search, layer, step, read_ids))
+                hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
         marked.append(hits)
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
     return first_counterexample(search.tables, PathLayers(rows, breaches))
@@ -586,7 +590,9 @@ def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits)
     return _matching_states(search, search.steps, search.machine.find_parents, layer, prepare)
 
 
-def _states_with(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
+def _states_with_inputs(
+    search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row
+) -> Hits:
     """Return the states of a layer in which `step` reads exactly the values `read_ids`."""
     words, reads = search.layout.words, search.tables.step_reads[step]
     both = Block(2 * words)

@@ -32,6 +32,7 @@ class CompiledSymmetricSearch(Compiled):
         super().__init__(begun, workers, warn, budget)
 
     def _allocate(self, rows: int) -> None:
+        """Allocate the visited set and the buffers, and build the symmetries' renaming tables."""
         super()._allocate(rows)
         self._renaming = RenamingTables(self._closed, self.layout)
         self._renaming.add_new_values()
@@ -40,6 +41,7 @@ class CompiledSymmetricSearch(Compiled):
             self._renaming.attach(each.context)
 
     def _finish_round(self) -> None:
+        """Extend the renaming tables with the new values, then finish the round as usual."""
         self._renaming.add_new_values()
         super()._finish_round()
 

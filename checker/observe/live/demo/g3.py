@@ -133,7 +133,7 @@ class G3Session(DemoSession):
         return block
 
     def _serves_range(self, range_id: RangeId) -> bool:
-        """Return whether a range is active, and its primary is this node or it has none."""
+        """Return whether this node serves a range: it must be active and have no other primary."""
         head = self._active_segment(range_id)
         is_own = head is None or head["primary"] == BROKERS[self.front]
         return is_own and self._listed_range(range_id).state is State.ACTIVE

@@ -169,7 +169,7 @@ class RunningCluster(Cluster):
                         request.answer.set_result(request.error)
 
     def report_copy_counts(self) -> None:
-        """Do not count record copies: that is slow, and only invariant checks need it."""
+        """Skip the count of record copies, which is slow and serves only invariant checks."""
         self._has_lost = False
 
     def fenced_end(self, _record: Record) -> None:
@@ -245,7 +245,7 @@ class RunningCluster(Cluster):
         return reply
 
     def end_offset(self, front: str, range_id: RangeId) -> int:
-        """Switch to a frontend, and return a range's end offset according to its counter."""
+        """Switch to a frontend, and return the offset at which it believes that a range ends."""
         self.switch_to(front)
         return self.front.offsets.get(range_id, 0)
 

@@ -223,7 +223,7 @@ async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
 
 
 def make_certificate(folder: Path) -> tuple[Path, Path]:
-    """Write a self-signed loopback certificate and its private key. Raises CommandError."""
+    """Write a self-signed certificate and its key, and return both paths. Raises CommandError."""
     certificate, key = folder / "demo.pem", folder / "demo.key"
     command = [
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),

@@ -63,7 +63,7 @@ class DemoSession:
         return {ApiKey.CREATE_TOPIC: self._create_topic, ApiKey.LEAVE_GROUP: self._leave_group}
 
     def refusal_of(self, key: int) -> str:
-        """Return why an API key is refused now, or an empty string if it is served."""
+        """Return why a logged-in client may not use an API key, or an empty string if it may."""
         return "" if key in self._handlers else "unknown_api_key"
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -117,7 +117,7 @@ class DemoSession:
         self.correlation = 0
         try:
             key, self.correlation, payload = frames.split_frame(frames.REQUEST, body)
-            if refusal := self._refusal(key):
+            if refusal := self._why_refused(key):
                 return frames.error_frame(self.correlation, refusal)
             asked, answered = frames.LAYOUTS[key]
             handler = self._handlers.get(key, self._log_in)
@@ -128,7 +128,7 @@ class DemoSession:
             return frames.error_frame(self.correlation, str(error))
         return None if answer is None else frames.success_frame(answered, self.correlation, answer)
 
-    def _refusal(self, key: int) -> str:
+    def _why_refused(self, key: int) -> str:
         """Return why a request is refused, such as a missing login, or an empty string."""
         if self._handlers:
             return self.refusal_of(key)
@@ -154,7 +154,7 @@ class DemoSession:
         return {}
 
     def group_of(self, asked: Fields) -> tuple[Membership, list[int]]:
-        """Return the group that a request names, and the active ranges of its topic."""
+        """Return the request's consumer group, created if new, and the topic's active ranges."""
         topic = topic_of(asked)
         active: list[int] = [each.seq for each in self.cluster.active_ranges(topic)]
         return self.shared.groups[topic, asked["group"] or ""], active
