@@ -41,8 +41,8 @@ from malachi_model.checker.observe.simulation.campaign import (
     Damage,
     SeedFailure,
     Seeds,
-    ranges_of,
     remedies_for,
+    split_seeds,
 )
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
@@ -132,7 +132,7 @@ class ClusterOptions:
         """The ranges of seeds to play. With `--shard`, only those that belong to this shard."""
         least = self.shard.total if self.shard else 1
         number = self.parts or max(least, math.ceil(self.count / RANGE))
-        found = ranges_of(self.seed or "1", self.count, number)
+        found = split_seeds(self.seed or "1", self.count, number)
         return self.shard.own_units(found) if self.shard else found
 
     def check_sharing(self) -> None:

@@ -207,7 +207,7 @@ class Seeds(NamedTuple):
         return f"{counted(self.runs, 'seed')} from {self.first}"
 
 
-def ranges_of(first: str, runs: int, number: int) -> list[Seeds]:
+def split_seeds(first: str, runs: int, number: int) -> list[Seeds]:
     """Split `runs` seeds, starting at `first`, into at most `number` disjoint ranges."""
     starts = sorted({runs * at // number for at in range(number + 1)})
     base = int(first.partition(".")[0])

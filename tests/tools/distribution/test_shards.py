@@ -11,7 +11,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.shared_check import RecordSearch, ScopeSearch, SharedRun
 from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.observe.simulation.campaign import Campaign, ranges_of
+from malachi_model.checker.observe.simulation.campaign import Campaign, split_seeds
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.report.expectations import expected_records
@@ -215,7 +215,7 @@ def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
         return found.calls, found.judged, holes, found.coverage.reached, found.coverage.pairs
 
     added = campaign("1", 0)
-    for seeds in ranges_of("1", 7, 3):
+    for seeds in split_seeds("1", 7, 3):
         added.add(campaign(*seeds))
 
     assert essence(added) == essence(campaign("1", 7))
