@@ -1,7 +1,7 @@
 """The three ways in which a frontend's command reaches the control plane.
 
-Each answers the view that comes back with the reply; `authority` is the control plane that
-all frontends share.
+Each returns the caller's new view and the reply. `authority` is the control plane that all
+frontends share, and a function that takes it returns its new state first.
 """
 
 from malachi_model.reference.vnodes import View, command, submit
@@ -11,14 +11,14 @@ from malachi_model.spec.vocabulary import Millis
 
 
 def in_memory(view: View, request: Command, now: Millis | None = None) -> tuple[View, CommandReply]:
-    """[RNG-41] The frontend's own view is the control plane."""
+    """[RNG-41] Apply a command to the frontend's own view, which serves as the control plane."""
     return command(view, request, now)
 
 
 def authoritative(
     authority: View, view: View, request: Command, now: Millis | None = None
 ) -> tuple[View, View, CommandReply]:
-    """[RNG-42] The control plane decides, and its own newest view comes back with the reply."""
+    """[RNG-42] Apply a command at the control plane, whose new state replaces the caller's view."""
     del view  # what the caller held is replaced whole
     authority, reply = command(authority, request, now)
     return authority, authority, reply
@@ -27,9 +27,9 @@ def authoritative(
 def raft(
     authority: View, view: View, request: Command, now: Millis | None = None
 ) -> tuple[View, View, CommandReply]:
-    """[RNG-43] The shared log decides, and the caller then applies the command to its own view.
+    """[RNG-43] Apply a command to the shared log, which gives the reply, and to the caller's view.
 
-    It does so whatever the log answered, so the two can part where the view was behind.
+    The view gets the command even if the log refused it, so an old view can diverge from the log.
     """
     authority, reply = raft_reply(authority, request, now)
     return authority, raft_view(view, request, now), reply

@@ -38,19 +38,19 @@ NIL = Atom("nil")
 
 
 def phash2(term: Term, size: int = PLAIN_SIZE) -> int:
-    """[PLC-21, PLC-22] Hash a term into the range from 0 below a size of at most 2^32."""
+    """[PLC-21, PLC-22] Hash a term as Erlang does, to an integer below `size` (at most 2^32)."""
     return _hash_alone(term) % size
 
 
 @lru_cache(maxsize=65536)
 def position_of(key: bytes | None, keyspace_size: int) -> Position:
-    """[PLC-21, PRD-2] Where a key falls in a keyspace; a missing one falls where nil does."""
+    """[PLC-21, PRD-2] Return a key's position in a keyspace. None is hashed as the atom nil."""
     return Position(phash2(key, keyspace_size))
 
 
 @lru_cache(maxsize=65536)
 def rank_of(segment_id: SegmentId, broker: Broker) -> int:
-    """[PLC-5] How high a broker ranks for a segment."""
+    """[PLC-5] Return a broker's rank for a segment. Placement prefers higher ranks."""
     return phash2((segment_id, Atom(broker)))
 
 
@@ -67,7 +67,7 @@ def _hash_alone(term: Term) -> int:
 
 
 def _mix_in(state: int, term: Term) -> int:
-    """Mix a term into what was hashed of the terms around it so far."""
+    """Return the hash state after mixing one more term into it."""
     match term:
         case None:
             return _mix(_atom_hash(NIL.name), 0, state, kind=3)
@@ -111,7 +111,7 @@ def _atom_hash(name: str) -> int:
 
 
 def _atom_codes(name: str) -> Iterator[int]:
-    """The code of each Latin-1 character, and the UTF-8 bytes of any other."""
+    """Yield the code of each Latin-1 character, and the UTF-8 bytes of any other."""
     for character in name:
         if ord(character) <= LATIN_1_MAX:
             yield ord(character)
@@ -120,7 +120,7 @@ def _atom_codes(name: str) -> Iterator[int]:
 
 
 def _hash_block(data: bytes, seed: int) -> int:
-    """Hash bytes three words of four at a time; the last block makes room for the length."""
+    """Hash bytes in blocks of twelve, and mix their length into the last block."""
     if not data:
         return seed
     first = second = GOLDEN

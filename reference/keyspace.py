@@ -9,12 +9,12 @@ SMALLEST_SPLITTABLE = 2
 
 
 def is_splittable(one: Range) -> bool:
-    """[RNG-9] Whether a range has two halves: one position has none."""
+    """[RNG-9] Whether a range covers at least two positions, so that it can be halved."""
     return one.key_end - one.key_start >= SMALLEST_SPLITTABLE
 
 
 def middle_of(one: Range) -> Position:
-    """[RNG-10] Where the upper half of a range begins."""
+    """[RNG-10] Return the position at which the upper half of a range begins."""
     return Position(one.key_start + (one.key_end - one.key_start) // 2)
 
 

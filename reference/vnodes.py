@@ -59,18 +59,18 @@ class View:
 
 
 def single() -> View:
-    """One vnode that owns everything."""
+    """Return a view with one empty vnode, which owns every topic."""
     return sharded([(DEFAULT_VNODE, 0)])
 
 
 def sharded(tokens: Iterable[tuple[VnodeId, int]], ring_bits: int = RING_BITS) -> View:
-    """Place empty vnodes at their tokens."""
+    """Return a view with an empty vnode at each of these tokens of the ring."""
     ring = tuple(sorted((token, vnode) for vnode, token in tokens))
     return View(ring, Map((vnode, NOTHING) for _, vnode in ring), ring_bits)
 
 
 def route(view: View, topic: TopicName) -> VnodeId | None:
-    """[RNG-30] The owner of a topic: the first vnode at or above its hash, around the ring."""
+    """[RNG-30] Return the vnode that owns a topic: the next on the ring from the topic's hash."""
     if len(view.ring) <= 1:
         return view.ring[0][1] if view.ring else None
     position = position_of(topic.encode(), 1 << view.ring_bits)
@@ -79,13 +79,13 @@ def route(view: View, topic: TopicName) -> VnodeId | None:
 
 
 def metadata_of(view: View, topic: TopicName) -> Metadata:
-    """[RNG-31] What the owner of a topic knows; nothing where nobody owns it."""
+    """[RNG-31] Return the metadata of a topic's vnode, or empty metadata if the ring is empty."""
     owner = route(view, topic)
     return NOTHING if owner is None else view.vnodes.get(owner, NOTHING)
 
 
 def merged(view: View) -> Metadata:
-    """[RNG-37] All vnodes as one."""
+    """[RNG-37] Return the metadata of all vnodes, merged into one."""
     if len(view.vnodes) == 1:
         return next(iter(view.vnodes.values()))
     whole = NOTHING
@@ -101,14 +101,14 @@ def merged(view: View) -> Metadata:
 
 
 def command(view: View, command: Command, now: Millis | None = None) -> tuple[View, CommandReply]:
-    """[RNG-33] Tell the owner of a command's topic; a merge has to stay within one topic."""
+    """[RNG-33] Apply a command at its topic's vnode, but refuse a merge across two topics."""
     if isinstance(command, MergeRanges) and command.first.topic != command.second.topic:
         return view, RangeTopicMismatch()
     return submit(view, command, now)
 
 
 def submit(view: View, command: Command, now: Millis | None = None) -> tuple[View, CommandReply]:
-    """[RNG-30, RNG-31, RNG-32, RNG-49] Tell the owner of the topic that a command names first."""
+    """[RNG-30, RNG-31, RNG-32, RNG-49] Apply a command at the vnode that owns its topic."""
     topic = topic_of(command)
     if topic is None:
         return view, UnknownCommand()
@@ -121,7 +121,7 @@ def submit(view: View, command: Command, now: Millis | None = None) -> tuple[Vie
 def submit_to(
     view: View, vnode: VnodeId, command: Command, now: Millis | None = None
 ) -> tuple[View, CommandReply]:
-    """Tell one vnode, whether or not it owns what the command is about."""
+    """Apply a command at the given vnode, whether or not that vnode owns the command's topic."""
     metadata = view.vnodes.get(vnode)
     if metadata is None:
         return view, NoVnode()
@@ -132,7 +132,7 @@ def submit_to(
 
 
 def topic_of(command: Command) -> TopicName | None:
-    """[RNG-32, RNG-48, RNG-49] The topic that routes a command; a move of topics has none."""
+    """[RNG-32, RNG-48, RNG-49] Return the topic that routes a command, or None if none does."""
     match command:
         case CreateTopic() | SealTopic() | DeleteTopic() | CommitOffset() | BindTopicPolicy():
             return command.topic
@@ -147,7 +147,7 @@ def topic_of(command: Command) -> TopicName | None:
 
 
 def retain(new: View, old: View, unreachable: Iterable[VnodeId]) -> View:
-    """[RFR-2] Keep of an old view what a new one could not read."""
+    """[RFR-2] Return the new view, with the old view's metadata for the `unreachable` vnodes."""
     kept = {
         vnode: old.vnodes[vnode]
         for vnode in unreachable
@@ -157,21 +157,21 @@ def retain(new: View, old: View, unreachable: Iterable[VnodeId]) -> View:
 
 
 def topics_moving(view: View, vnode: VnodeId, token: int) -> tuple[tuple[TopicName, VnodeId], ...]:
-    """[RNG-44] Topics that a new vnode would own, and who holds each now, in ascending order."""
+    """[RNG-44] Return the topics that a new vnode would own, each with its current vnode."""
     grown = _with_vnode(view, vnode, token)
     held = ((topic, holder) for holder, one in view.vnodes.items() for topic in one.topics)
     return tuple(sorted(pair for pair in held if route(grown, pair[0]) == vnode))
 
 
 def begin_vnode_split(view: View, vnode: VnodeId, token: int) -> View:
-    """[RNG-44] Hold every topic that is about to move, so that no command lands behind its back."""
+    """[RNG-44] Mark each topic that a new vnode would own as migrating, which blocks changes."""
     for topic, holder in topics_moving(view, vnode, token):
         view, _ = submit_to(view, holder, BeginMigration(topic))
     return view
 
 
 def split_vnode(view: View, vnode: VnodeId, token: int) -> View:
-    """[RNG-44] Give a new vnode its place on the ring, and with it the topics that route there."""
+    """[RNG-44] Add a vnode to the ring, and move to it the topics that it now owns."""
     grown = _with_vnode(view, vnode, token)
     for topic, holder in topics_moving(view, vnode, token):
         grown, taken = submit_to(grown, holder, ExtractTopic(topic))

@@ -36,29 +36,29 @@ class Clause:
 
 @cache
 def clauses() -> tuple[Clause, ...]:
-    """Answer all clauses, in reading order."""
+    """Return all clauses, in reading order."""
     return tuple(clause for chapter in CHAPTERS for clause in clauses_of(chapter, page(chapter)))
 
 
 def page(name: str) -> str:
-    """Answer the text of a page: a chapter, or `index`."""
+    """Return the text of a page: a chapter, or `index`."""
     return files("malachi_model.spec").joinpath(f"{name}.md").read_text(encoding="utf-8")
 
 
 def clauses_of(chapter: str, text: str) -> tuple[Clause, ...]:
-    """Answer the clauses written in the text of a chapter."""
+    """Parse the clauses in the text of a chapter."""
     return tuple(
         _clause(chapter, section) for section in _HEADINGS.split(text) if section.startswith("### ")
     )
 
 
 def clause_of(clause_id: str) -> Clause:
-    """Answer the clause with an id; an id that is not written is a KeyError."""
+    """Return the clause with this id, or raise KeyError."""
     return _clause_by_id()[clause_id]
 
 
 def sentence_of(clause_id: str) -> str:
-    """Answer the sentence of a clause; an id that is not written is a KeyError."""
+    """Return the sentence of the clause with this id, or raise KeyError."""
     return clause_of(clause_id).sentence
 
 

@@ -193,7 +193,7 @@ class ExtractTopic:
 
 @dataclass(frozen=True, slots=True)
 class InsertTopic:
-    """Put a topic in that was taken out elsewhere."""
+    """Add a topic that was exported from another vnode."""
 
     tag: ClassVar[str] = "insert_topic"
 

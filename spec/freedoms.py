@@ -121,7 +121,7 @@ LEAST: Mapping[str, Mapping[str, int]] = MappingProxyType(
 
 
 def is_documented(call: str, arguments: Mapping[str, object]) -> bool:
-    """Whether every argument of a call is of its documented type."""
+    """Whether each argument of a call reaches its documented minimum value or length."""
     return all(
         _amount(arguments[name]) >= least
         for name, least in LEAST.get(call, {}).items()

@@ -29,7 +29,7 @@ Queue = tuple[Record, ...]
 def queue(
     blocks: Blocks, listing: Listing, logs: Mapping[SegmentId, Copy], position: Position
 ) -> Queue:
-    """Answer the queue at a position: what the ranges that own it hold, ancestors first.
+    """Return the records of all ranges that cover a position, ancestors first, up to each edge.
 
     Range ids grow, so the ascending order of ids puts every ancestor before its children.
     """
@@ -45,26 +45,29 @@ def queue(
 
 
 def grows(before: Queue, after: Queue) -> bool:
-    """Whether one queue becomes another by records at its back, or stays."""
+    """Whether `after` is `before` with zero or more records appended."""
     return after[: len(before)] == before
 
 
 def holds(standing: Queue, record: Record) -> bool:
-    """Whether a record stands in a queue exactly once."""
+    """Whether exactly one record of a queue has this record's value."""
     return [each.value for each in standing].count(record.value) == 1
 
 
 def passed(
     stream: Sequence[Passed], asked: ConsumeCursor, answered: ConsumeCursor
 ) -> tuple[Passed, ...]:
-    """Answer what of a stream lies behind one cursor and not behind another."""
+    """Return the part of a stream from the cursor `asked` up to, but not including, `answered`."""
     return tuple(
         each for each in stream if _at(asked) <= (each.source, each.offset) < _at(answered)
     )
 
 
 def is_taken_in_order(stretch: Sequence[Passed], delivered: Sequence[Record]) -> bool:
-    """Whether records are those of a stretch, each once, without one that is still stored."""
+    """Whether `delivered` is the stretch's records of the range's keys, in order and each once.
+
+    Records that are no longer stored may be missing.
+    """
     waiting = iter(delivered)
     expected = next(waiting, None)
     for each in stretch:
@@ -78,7 +81,7 @@ def is_taken_in_order(stretch: Sequence[Passed], delivered: Sequence[Record]) ->
 
 
 def missing(stretch: Sequence[Passed], delivered: Sequence[Record]) -> Iterator[Passed]:
-    """Answer what a consumer was to get of a stretch and did not."""
+    """Yield the stretch's records of the range's keys that were not delivered."""
     return (each for each in stretch if each.is_in_slice and each.record not in delivered)
 
 

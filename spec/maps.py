@@ -69,7 +69,7 @@ class PersistentMap(Mapping[Key, Value_co]):
     @overload
     def get(self, key: Key, default: Value_co | Other) -> Value_co | Other: ...
     def get(self, key: Key, default: object = None) -> object:
-        """Look a key up."""
+        """Return the value of a key, or `default` if the key is missing."""
         root = self._root
         return (root if isinstance(root, dict) else _leaf(root, key)).get(key, default)
 
@@ -84,24 +84,24 @@ class PersistentMap(Mapping[Key, Value_co]):
         return iter(_entries(self._root))
 
     def keys(self) -> KeysView[Key]:
-        """Every key."""
+        """Return every key."""
         return _entries(self._root).keys()
 
     def values(self) -> ValuesView[Value_co]:
-        """Every value."""
+        """Return every value."""
         return _entries(self._root).values()
 
     def items(self) -> ItemsView[Key, Value_co]:
-        """Every key with its value."""
+        """Return every key with its value."""
         return _entries(self._root).items()
 
     def set(self, key: Key, value: Value_co) -> "PersistentMap[Key, Value_co]":  # type: ignore[misc]
-        """Answer a map in which a key has this value."""
+        """Return a map in which a key has this value."""
         root = _with(self._root, key, value)
         return self if root is self._root else _map(root)
 
     def delete(self, key: Key) -> "PersistentMap[Key, Value_co]":
-        """Answer a map without this key; KeyError where there is none."""
+        """Return a map without this key, or raise KeyError if the key is missing."""
         return _map(_without(self._root, key))
 
     def update(
@@ -110,7 +110,7 @@ class PersistentMap(Mapping[Key, Value_co]):
         /,
         **named: Value_co,  # type: ignore[misc] # no one can change what it answers
     ) -> "PersistentMap[Key, Value_co]":
-        """Answer a map in which some keys have other values."""
+        """Return a map with these entries added or replaced."""
         root = self._root
         changes = _gathered(entries, named)
         if isinstance(root, dict):
@@ -120,7 +120,7 @@ class PersistentMap(Mapping[Key, Value_co]):
         return _map(root)
 
     def mutate(self) -> "MapMutation[Key, Value_co]":
-        """Answer a copy to change in place, whose `finish` answers a map."""
+        """Return a mutable copy, which `finish` turns into a map again."""
         return MapMutation(self.items())
 
     def __eq__(self, other: object) -> bool:
@@ -173,7 +173,7 @@ class MapMutation(MutableMapping[Key, Value]):
         self[key] = value
 
     def finish(self) -> PersistentMap[Key, Value]:
-        """Answer the map; nothing can be changed from now on."""
+        """Return the entries as a map, and close this mutation to further use."""
         entries, self._entries = self._open(), None
         return PersistentMap(entries)
 
@@ -200,7 +200,7 @@ def _gathered(
 
 
 def _tree(entries: dict[Key, Value], shift: int = 0) -> Node[Key, Value]:
-    """Answer the tree of some entries whose keys' hashes agree below a bit."""
+    """Build the tree for entries whose keys' hashes agree in the lowest `shift` bits."""
     if len(entries) <= WIDTH or shift > HASH_BITS:
         return {key: entries[key] for key in sorted(entries, key=hash)}
     parts: list[dict[Key, Value]] = [{} for _ in range(WIDTH)]
@@ -214,7 +214,7 @@ def _size(node: Node[Key, Value]) -> int:
 
 
 def _leaf(node: Node[Key, Value], key: object) -> dict[Key, Value]:
-    """Answer the leaf that has a key, if any has."""
+    """Return the leaf in which a key belongs, whether or not the key is there."""
     bits = hash(key)
     while not isinstance(node, dict):
         node = node.children[bits & WIDTH - 1]
@@ -240,7 +240,7 @@ def _entries(node: Node[Key, Value]) -> dict[Key, Value]:
 
 
 def _with(node: Node[Key, Value], key: Key, value: Value, shift: int = 0) -> Node[Key, Value]:
-    """Answer a tree with an entry; the same one where it has exactly this value."""
+    """Return a tree in which a key has this value, or the same tree if it already does."""
     if isinstance(node, dict):
         if key not in node:
             return _tree(node | {key: value}, shift)
@@ -250,7 +250,7 @@ def _with(node: Node[Key, Value], key: Key, value: Value, shift: int = 0) -> Nod
 
 
 def _without(node: Node[Key, Value], key: Key, shift: int = 0) -> Node[Key, Value]:
-    """Answer a tree without an entry, as it would be had it never been there."""
+    """Return a tree without a key, in the shape that it would have if the key was never added."""
     if isinstance(node, dict):
         kept = node.copy()
         del kept[key]

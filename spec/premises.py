@@ -1,8 +1,8 @@
-"""What a law judges: the steps that stand above it, and the premise that says when it speaks.
+"""Decorators that say when an invariant applies: after which steps, and under which precondition.
 
-A law that holds because nothing in it is ever true holds idly. So each says of which of the cases
-that it is shown it speaks, in words and as a function; of all others it holds, whatever else is in
-them. A law that speaks of all of them says that.
+An invariant whose precondition is never met holds without checking anything. So each invariant
+states its precondition, in words and as a function, or states that it has none. It is true of all
+arguments that do not meet the precondition.
 """
 
 import re
@@ -73,24 +73,24 @@ _TEMPTING: set[Judgement] = set()
 
 @dataclass(frozen=True, slots=True)
 class Premise:
-    """Of which cases a law speaks."""
+    """The precondition of an invariant."""
 
     words: str
-    """Goes on after `it speaks where`; empty where it speaks of every case."""
+    """The precondition in words. Empty if the invariant always applies."""
     is_met: Judgement
-    """Takes what the law takes."""
+    """Takes the same arguments as the invariant."""
     never: str = ""
-    """Why no case of a world may fulfil it, where that is so for the same reason everywhere."""
+    """Why a scope may never meet the precondition, if the reason is the same in all such scopes."""
 
     def __call__(self, *values: object, **named: object) -> bool:
-        """Whether a case fulfils it."""
+        """Whether these arguments of the invariant meet the precondition."""
         return self.is_met(*values, **named)
 
 
 def where(
     words: str, is_met: Judgement, never: str = ""
 ) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
-    """The law below speaks only where this is so, and `never` says why it may not be in a world."""
+    """Return a decorator that registers an invariant with a precondition: see `Premise`."""
 
     def marked(law: Callable[P, bool]) -> Callable[P, bool]:
         _PREMISES[law] = Premise(words, is_met, never)
@@ -100,13 +100,13 @@ def where(
 
 
 def everywhere(law: Callable[P, bool]) -> Callable[P, bool]:
-    """The law below speaks of every case that it is shown."""
+    """Register an invariant that has no precondition."""
     _PREMISES[law] = Premise("", lambda *_, **__: True)
     return law
 
 
 def after(*events: Event) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
-    """The law below judges the steps that do one of these."""
+    """Return a decorator that makes an invariant apply to steps with one of these events."""
 
     def marked(law: Callable[P, bool]) -> Callable[P, bool]:
         _EVENTS[law] = events
@@ -116,33 +116,33 @@ def after(*events: Event) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
 
 
 def tempting(law: Callable[P, bool]) -> Callable[P, bool]:
-    """The law below looks as if it held, and does not: findings alone are judged by it."""
+    """Mark an invariant as plausible but false, so that it is checked only to show findings."""
     _TEMPTING.add(law)
     return law
 
 
 def events_of(law: Judgement) -> tuple[Event, ...]:
-    """The steps that a law judges; none where it judges states."""
+    """Return the events after which an invariant is checked: none if it is about states."""
     return _EVENTS.get(law, ())
 
 
 def is_tempting(law: Judgement) -> bool:
-    """Whether a law only looks as if it held."""
+    """Whether an invariant is marked as plausible but false."""
     return law in _TEMPTING
 
 
 def laws_read() -> dict[str, Judgement]:
-    """All laws whose pages were read, by name."""
+    """Return the invariants that imported modules have registered so far, by name."""
     return {law.__name__: law for law in _PREMISES}
 
 
 def premises() -> dict[str, Premise]:
-    """The premises of all laws whose pages were read, by the name of the law."""
+    """Return the precondition of each registered invariant, by the invariant's name."""
     return {law.__name__: premise for law, premise in _PREMISES.items()}
 
 
 def premise_of(law: Judgement) -> Premise:
-    """The premise of a law."""
+    """Return the precondition of a registered invariant."""
     assert law in _PREMISES, f"the law {getattr(law, '__name__', law)} does not say when it speaks"
     return _PREMISES[law]
 
@@ -152,7 +152,7 @@ _CLAUSE = re.compile(r"\[([A-Z]+-\d+)\]")
 
 @cache
 def clause_cited(law: Judgement) -> str:
-    """The clause that a law's docstring begins with."""
+    """Return the clause id with which an invariant's docstring begins."""
     found = _CLAUSE.match(law.__doc__ or "")
     assert found is not None, f"the law {law.__name__} cites no clause"
     return found[1]
@@ -160,6 +160,6 @@ def clause_cited(law: Judgement) -> str:
 
 @cache
 def in_words(law: Judgement | str) -> str:
-    """The sentence that is the name of a law."""
+    """Return an invariant's name as a sentence, with spaces, a capital and a full stop."""
     words = (law if isinstance(law, str) else law.__name__).replace("_", " ")
     return f"{words[0].upper()}{words[1:]}."

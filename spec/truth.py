@@ -41,14 +41,14 @@ Blocks = tuple[tuple[RangeId, Range], ...]
 
 
 def edge_of(segment: Segment) -> Offset | None:
-    """Where a sealed segment ends; none for one that is open or whose length is not known."""
+    """Return where a sealed segment ends, or None if it is active or has no length."""
     if segment.state is State.ACTIVE or segment.length is None:
         return None
     return Offset(segment.start_offset + segment.length)
 
 
 def entry_of(listing: Listing, segment_id: SegmentId) -> Segment | None:
-    """What a listing says of one segment."""
+    """Return the listed segment with this id, or None if it is not listed."""
     for each, segment in listing:
         if each == segment_id:
             return segment
@@ -76,7 +76,7 @@ Catalog = Map[VnodeId, Shard]
 
 
 def whole(catalog: Catalog) -> Shard:
-    """All vnodes of a catalog together.
+    """Merge all vnodes of a catalog into one shard.
 
     A listed topic has the positions of its own vnode. A deleted topic of the same name may have
     left others elsewhere (RNG-23), which nobody is routed to.
@@ -152,12 +152,12 @@ class Copy:
 
     @property
     def is_fenced(self) -> bool:
-        """Whether it was closed."""
+        """Whether a fence has closed this copy."""
         return self.answered is not None
 
     @property
     def end(self) -> Offset:
-        """One past the last record."""
+        """The offset after the last record."""
         return Offset(self.start + len(self.records))
 
 
@@ -189,7 +189,7 @@ class Seen:
 
     @property
     def next_offset(self) -> Offset:
-        """The counter, or where a range begins that nothing is known of."""
+        """The counter, or 0 if the frontend has none for the range."""
         return Offset(0) if self.counter is None else self.counter
 
 
@@ -248,7 +248,7 @@ Replicas = tuple[tuple[Broker, Copy], ...]
 
 
 def copy_at(replicas: Replicas, broker: Broker) -> Copy | None:
-    """The copy of one broker, if it has one."""
+    """Return a broker's copy, or None if it has none."""
     return next((copy for each, copy in replicas if each == broker), None)
 
 
@@ -265,7 +265,7 @@ class Asking:
 
     @property
     def counted(self) -> tuple[tuple[Broker, Offset], ...]:
-        """The answers that have a say: one for each copy, and none of a failed one."""
+        """The answers that count toward a majority: one for each copy that has not failed."""
         return tuple(pair for pair in dict(self.ends).items() if pair[0] not in self.failed)
 
 
@@ -284,7 +284,7 @@ class Passed:
 
     @property
     def offset(self) -> Offset:
-        """Where it lies in its range."""
+        """The record's offset in its range."""
         return Offset(self.record.offset or 0)
 
 
@@ -302,7 +302,7 @@ class Passage:
 
 
 def edge_shown(listing: Listing, segment_id: SegmentId) -> Offset | None:
-    """A segment's sealed edge or, if it is not listed, the start of the next one that is."""
+    """Return a segment's edge or, if it is not listed, the start of the next listed one, if any."""
     segment = entry_of(listing, segment_id)
     if segment is not None:
         return edge_of(segment)

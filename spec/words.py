@@ -1,4 +1,4 @@
-"""What a frontend commanded, and what views make of it: its last word on each thing."""
+"""Helpers that decide which of a frontend's commands its view must show after a refresh."""
 
 from collections.abc import Hashable, Iterator
 
@@ -19,13 +19,13 @@ from malachi_model.spec.vocabulary import START, Cursor, Group, Offset, TopicNam
 
 
 def last_words(commands: tuple[Command, ...]) -> tuple[Command, ...]:
-    """Of the commands on one and the same thing the last, in order."""
+    """Return only the last command on each subject, such as a topic's policy or a replica set."""
     last = {_target(command): command for command in commands}
     return tuple(last.values())
 
 
 def shows(view: Shard, command: Command) -> bool:  # noqa: PLR0911 - one case for each command
-    """Whether a view shows that a command was done."""
+    """Whether a view shows a command's effect. Unchecked kinds, such as splits, count as shown."""
     match command:
         case CreateTopic(topic):
             return topic in view.topics
@@ -48,7 +48,7 @@ def shows(view: Shard, command: Command) -> bool:  # noqa: PLR0911 - one case fo
 
 
 def could_take(read: Shard, since: tuple[Command, ...], command: Command) -> bool:
-    """Whether a command rests on nothing but what was read and what was commanded since."""
+    """Whether a command can be replayed on a read, given the commands sent `since` it began."""
     match command:
         case BindTopicPolicy(topic):
             return topic in read.topics or any(
@@ -67,7 +67,7 @@ def could_take(read: Shard, since: tuple[Command, ...], command: Command) -> boo
 
 
 def to_survive(before: Known, read: Viewed) -> Iterator[Command]:
-    """The last words that a frontend journaled and that a read can take."""
+    """Yield the journaled commands whose effect must still show after a read is installed."""
     listed = whole(read.catalog)
     return (
         command
@@ -77,7 +77,7 @@ def to_survive(before: Known, read: Viewed) -> Iterator[Command]:
 
 
 def asked_for(read: Viewed) -> list[tuple[tuple[Group, TopicName], Positions]]:
-    """The positions that were read, and those that were committed since."""
+    """Return the positions in a read, and each group's last commit to a topic since it began."""
     own = [
         ((command.group, command.topic), command.positions)
         for command in last_words(read.since)
@@ -87,7 +87,7 @@ def asked_for(read: Viewed) -> list[tuple[tuple[Group, TopicName], Positions]]:
 
 
 def rank_of(position: CommittedPosition) -> Cursor:
-    """`start` lies below every cursor."""
+    """Return a sort key for a position, which puts `start` before every cursor."""
     return Cursor(-1, Offset(0)) if position == START else position
 
 

@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import Broker, Offset, Segment, SegmentId, St
     lambda listing, asking: entry_of(listing, asking.segment_id) is not None,
 )
 def a_failover_fences_no_minority(listing: Listing, asking: Asking) -> bool:
-    """[HEA-25] A fence that cannot lead to a seal would only shut a copy that works. (S38)"""
+    """[HEA-25] A failover fences a majority, since fewer fences cannot lead to a seal. (S38)"""
     segment = entry_of(listing, asking.segment_id)
     return segment is None or 2 * len(asking.asked) > len(segment.replica_set)
 
@@ -36,7 +36,7 @@ def a_failover_fences_no_minority(listing: Listing, asking: Asking) -> bool:
 def a_failover_seals_only_what_a_majority_answered(
     before: Listing, asking: Asking, after: Listing
 ) -> bool:
-    """[HEA-9] Below a majority nothing is sealed, and a failed copy is no answer. (S38)"""
+    """[HEA-9] A failover seals only if a majority answered, not counting failed copies. (S38)"""
     if not is_sealed_between(before, asking.segment_id, after):
         return True
     segment = entry_of(before, asking.segment_id)
@@ -49,7 +49,7 @@ def a_failover_seals_only_what_a_majority_answered(
     lambda before, asking, after: is_sealed_between(before, asking.segment_id, after),
 )
 def a_failover_seals_at_the_highest_end(before: Listing, asking: Asking, after: Listing) -> bool:
-    """[HEA-10] Of all that was acknowledged, the highest end misses nothing. (S38, S5)"""
+    """[HEA-10] A failover seals at the highest end that a sound copy answered. (S38, S5)"""
     segment = entry_of(after, asking.segment_id)
     if segment is None or not is_sealed_between(before, asking.segment_id, after):
         return True
@@ -62,7 +62,7 @@ def a_failover_seals_at_the_highest_end(before: Listing, asking: Asking, after: 
     lambda before, asking, after: is_sealed_between(before, asking.segment_id, after),
 )
 def a_failover_puts_the_holder_first(before: Listing, asking: Asking, after: Listing) -> bool:
-    """[HEA-11] Only that copy is known to hold everything below the edge. (S38)"""
+    """[HEA-11] After a failover seals, the primary is a replica that ends at the edge. (S38)"""
     segment = entry_of(after, asking.segment_id)
     if segment is None or not is_sealed_between(before, asking.segment_id, after):
         return True
@@ -75,7 +75,7 @@ def a_failover_puts_the_holder_first(before: Listing, asking: Asking, after: Lis
     lambda segment, _: edge_of(segment) is not None and bool(segment.replica_set),
 )
 def a_sealed_segment_is_led_by_a_copy_that_holds_it(segment: Segment, replicas: Replicas) -> bool:
-    """[HEA-26] Its readers are sent to the head of its set, and find all of it there. (S5, S16)"""
+    """[HEA-26] A sealed segment's primary, which readers ask, holds it up to the edge. (S5, S16)"""
     edge = edge_of(segment)
     if edge is None or not segment.replica_set:
         return True
@@ -86,7 +86,7 @@ def a_sealed_segment_is_led_by_a_copy_that_holds_it(segment: Segment, replicas: 
 def an_acknowledged_record_is_at_the_head_of_its_set(
     segment: Segment, replicas: Replicas, batch: Acknowledged
 ) -> bool:
-    """[HEA-26] Who reads its offset is answered this record and no other. (S5, S7, S8)"""
+    """[HEA-26] The listed primary holds each acknowledged record at its offset. (S5, S7, S8)"""
     head = copy_at(replicas, segment.replica_set[0])
     if head is None:
         return False
@@ -106,7 +106,7 @@ def an_acknowledged_record_is_at_the_head_of_its_set(
     ),
 )
 def the_next_batch_goes_to_the_replicas_on_record(segment_id: SegmentId, after: Seen) -> bool:
-    """[HEA-2] A cached head follows the set that a repair gave its segment. (S23)"""
+    """[HEA-2] After a move, an active cached head has the replicas that the view lists. (S23)"""
     head, segment = after.head, entry_of(after.listing, segment_id)
     if head is None or segment is None or head.id != segment_id:
         return True
@@ -116,7 +116,7 @@ def the_next_batch_goes_to_the_replicas_on_record(segment_id: SegmentId, after: 
 @after("a probe")
 @everywhere
 def a_probe_fences_nothing(before: Replicas, after: Replicas) -> bool:
-    """[HEA-16] Most of those that are asked are healthy heads. (S4)"""
+    """[HEA-16] A probe changes no copy, because most probed segments are healthy heads. (S4)"""
     return before == after
 
 
@@ -128,7 +128,7 @@ def a_probe_fences_nothing(before: Replicas, after: Replicas) -> bool:
 def an_orphaned_fence_is_sealed_where_it_ends(
     before: Listing, segment_id: SegmentId, end: Offset, after: Listing
 ) -> bool:
-    """[HEA-15] The latch is set, so its answer is a length already. (S4, P2)"""
+    """[HEA-15] A segment that a probe finds fenced is sealed at the answered end. (S4, P2)"""
     segment = entry_of(after, segment_id)
     if segment is None or not is_sealed_between(before, segment_id, after):
         return True
@@ -138,7 +138,7 @@ def an_orphaned_fence_is_sealed_where_it_ends(
 @after("a cut copy")
 @everywhere
 def a_cut_copy_ends_at_the_edge(listing: Listing, segment_id: SegmentId, after: Copy) -> bool:
-    """[HEA-18] What stood above was acknowledged to nobody, and nothing lands there again. (S5)"""
+    """[HEA-18] A copy whose overrun was cut is fenced, and ends at the segment's edge. (S5)"""
     segment = entry_of(listing, segment_id)
     return segment is not None and after.is_fenced and after.end == edge_of(segment)
 
@@ -152,7 +152,7 @@ def a_cut_copy_ends_at_the_edge(listing: Listing, segment_id: SegmentId, after: 
 def a_new_replica_is_named_only_once_it_is_copied(
     listing: Listing, segment_id: SegmentId, replicas: Replicas, broker: Broker
 ) -> bool:
-    """[HEA-17] Who is named is asked, and would answer that there is nothing. (S5, S16)"""
+    """[HEA-17] A sealed segment lists a new replica only if it holds all the records. (S5, S16)"""
     segment = entry_of(listing, segment_id)
     edge = None if segment is None else edge_of(segment)
     if segment is None or edge is None or broker not in segment.replica_set:
@@ -168,7 +168,7 @@ def a_new_replica_is_named_only_once_it_is_copied(
 def no_copy_goes_that_the_control_plane_names(
     listing: Listing, segment_id: SegmentId, broker: Broker
 ) -> bool:
-    """[HEA-23] A reader is sent to it, and meets an error. (S18, S24)"""
+    """[HEA-23] No listed replica's copy is deleted, as readers may be sent to it. (S18, S24)"""
     segment = entry_of(listing, segment_id)
     return segment is None or broker not in segment.replica_set
 
@@ -179,7 +179,7 @@ def no_copy_goes_that_the_control_plane_names(
     lambda before, after: bool({each for each, _ in before} - {each for each, _ in after}),
 )
 def only_sealed_segments_are_removed(before: Listing, after: Listing) -> bool:
-    """[RNG-20] An active one has no length, and somebody may be writing to it. (S30)"""
+    """[RNG-20] No step removes an active segment, since a frontend may be writing to it. (S30)"""
     return all(
         segment.state is State.SEALED or entry_of(after, segment_id) is not None
         for segment_id, segment in before
@@ -192,7 +192,7 @@ def only_sealed_segments_are_removed(before: Listing, after: Listing) -> bool:
     lambda listing, delivered: is_sealed_in(listing, delivered.segment_id),
 )
 def a_delivered_record_lies_below_the_edge(listing: Listing, delivered: Delivered) -> bool:
-    """[RDG-37] What a consumer was given is sealed into the log. (S37)
+    """[RDG-37] A record that a consumer was given lies below its segment's sealed edge. (S37)
 
     Tempting and false: a primary serves what it holds, also before a majority does, and a failover
     seals below it.
@@ -215,11 +215,11 @@ def is_sealed_between(before: Listing, segment_id: SegmentId, after: Listing) ->
 
 
 def end_of(segment: Segment, copy: Copy | None) -> Offset:
-    """Where a copy ends; one that is not there holds nothing."""
+    """Return where a copy ends, or the segment's start if there is no copy."""
     return segment.start_offset if copy is None else copy.end
 
 
 def listed_brokers(listing: Listing, segment_id: SegmentId) -> tuple[Broker, ...]:
-    """The replicas that are listed for a segment; none where it is not listed."""
+    """Return the listed replicas of a segment, or an empty tuple if it is not listed."""
     segment = entry_of(listing, segment_id)
     return () if segment is None else segment.replica_set

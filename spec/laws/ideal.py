@@ -9,7 +9,7 @@ from malachi_model.spec.truth import Acknowledged
 @after("any change")
 @where("the queue held a record", lambda before, _: bool(before))
 def a_queue_grows_at_its_back_alone(before: Queue, after: Queue) -> bool:
-    """[RDG-14] No step takes a record out of a key's order or puts one in its past. (S14, S15)"""
+    """[RDG-14] A step changes a key's queue only by appending records. (S14, S15)"""
     return ideal.grows(before, after)
 
 
@@ -17,5 +17,5 @@ def a_queue_grows_at_its_back_alone(before: Queue, after: Queue) -> bool:
 def an_acknowledged_record_stands_in_the_queue_of_its_key(
     standing: Queue, batch: Acknowledged
 ) -> bool:
-    """[ROL-35] Once, wherever its range went: whoever reads the key comes past it. (S5, S16)"""
+    """[ROL-35] Each acknowledged record is in the queue of its key exactly once. (S5, S16)"""
     return all(ideal.holds(standing, record) for record in batch.records)

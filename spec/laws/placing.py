@@ -17,7 +17,7 @@ from malachi_model.spec.vocabulary import Attributes, Broker, Count, TopicName
 def what_the_membership_says_is_taken_over(
     brokers: tuple[Broker, ...] | None, attributes: Map[Broker, Attributes] | None, wish: Wish
 ) -> bool:
-    """[PLC-15] The brokers, or where they stand, as they were heard last. (S32)"""
+    """[PLC-15] A frontend uses the brokers and the attributes that it was last given. (S32)"""
     return (brokers is None or wish.brokers == brokers) and (
         attributes is None or wish.attributes == attributes
     )
@@ -28,7 +28,7 @@ def what_the_membership_says_is_taken_over(
 def a_new_segment_is_placed_on_brokers_that_are_there(
     replica_set: tuple[Broker, ...], wish: Wish
 ) -> bool:
-    """[PLC-15] The set that the frontend knows when it registers, not an earlier one. (S32)"""
+    """[PLC-15] A new segment has replicas, all among the frontend's current brokers. (S32)"""
     return bool(replica_set) and set(replica_set) <= set(wish.brokers)
 
 
@@ -37,7 +37,7 @@ def a_new_segment_is_placed_on_brokers_that_are_there(
 def a_new_segment_has_the_replicas_asked_for_or_all_there_are(
     replica_set: tuple[Broker, ...], wish: Wish
 ) -> bool:
-    """[PLC-6] Each broker once, and as many as the factor says or as there are. (S32)"""
+    """[PLC-6] A new segment is on as many distinct brokers as asked for, or else on all. (S32)"""
     known = len(set(wish.brokers))
     return len(set(replica_set)) == len(replica_set) == min(wish.replication_factor, known)
 
@@ -47,7 +47,7 @@ def a_new_segment_has_the_replicas_asked_for_or_all_there_are(
 def a_new_segment_spans_as_many_domains_as_it_can(
     replica_set: tuple[Broker, ...], wish: Wish
 ) -> bool:
-    """[PLC-8] Every domain once before any domain twice, by what is known now. (S32)"""
+    """[PLC-8] A new replica set uses every failure domain before it uses one twice. (S32)"""
     there = domains_of(wish.brokers, wish)
     return domains_of(replica_set, wish) == min(wish.replication_factor, there)
 
@@ -58,7 +58,7 @@ def a_new_segment_spans_as_many_domains_as_it_can(
     lambda _, wish: wish.is_hard and wish.min_domains is not None,
 )
 def a_hard_policy_places_nothing_thinly(replica_set: tuple[Broker, ...], wish: Wish) -> bool:
-    """[PLC-10] Better no segment than copies that can fail together. (S32)"""
+    """[PLC-10] Under a hard policy, a new segment spans at least `min_domains` domains. (S32)"""
     return (
         not wish.is_hard
         or wish.min_domains is None
@@ -71,7 +71,7 @@ def a_hard_policy_places_nothing_thinly(replica_set: tuple[Broker, ...], wish: W
     "domains are what the refusal names", lambda reply, _: isinstance(reply, InsufficientDomains)
 )
 def a_placement_is_refused_only_where_domains_are_missing(reply: object, wish: Wish) -> bool:
-    """[PLC-10] And the refusal says how many there are and how many were asked for. (S32)"""
+    """[PLC-10] `insufficient_domains` reports a real shortage, with the right numbers. (S32)"""
     if not isinstance(reply, Refusal) or not isinstance(reply, InsufficientDomains):
         return True
     most = min(wish.replication_factor, domains_of(wish.brokers, wish))
@@ -85,12 +85,12 @@ def a_placement_is_refused_only_where_domains_are_missing(reply: object, wish: W
     never="no segment spans fewer domains than it should",
 )
 def thin_segments_are_counted(known: Known, wish: Wish, counted: Map[TopicName, Count]) -> bool:
-    """[PLC-18] Each topic's, by the frontend's own rule, and no topic that has none. (S32)"""
+    """[PLC-18] A frontend reports how many segments of each topic span too few domains. (S32)"""
     return dict(counted.items()) == dict(_thin(known, wish))
 
 
 def domains_of(brokers: tuple[Broker, ...], wish: Wish) -> int:
-    """How many failure domains these brokers span."""
+    """Count the failure domains that these brokers span."""
     if wish.spread_by is None:
         return len(set(brokers))
     nowhere: Map[str, str] = Map()
@@ -98,7 +98,7 @@ def domains_of(brokers: tuple[Broker, ...], wish: Wish) -> int:
 
 
 def _thin(known: Known, wish: Wish) -> Counter[TopicName]:
-    """How many segments of each topic span too few domains; none where nobody asks for any."""
+    """Count each topic's segments that span too few domains, if a spread is required at all."""
     least = wish.min_domains
     if wish.spread_by is None or least is None:
         return Counter()

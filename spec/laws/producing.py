@@ -35,7 +35,7 @@ def acknowledged_records_lie_below_the_edge(listing: Listing, batch: Acknowledge
 
 @everywhere
 def an_acknowledged_record_stands_where_it_was_placed(stored: Stored, batch: Acknowledged) -> bool:
-    """[PRD-27] Its offset holds this record and no other, at the primary. (S7, S8)"""
+    """[PRD-27] The primary holds each acknowledged record at its reported offset. (S7, S8)"""
     first = batch.first - stored.primary.start
     standing = stored.primary.records[first : first + len(batch.records)]
     return [each.value for each in standing] == [each.value for each in batch.records]
@@ -43,7 +43,7 @@ def an_acknowledged_record_stands_where_it_was_placed(stored: Stored, batch: Ack
 
 @everywhere
 def no_two_acknowledged_records_share_an_offset(one: Acknowledged, other: Acknowledged) -> bool:
-    """[PRD-27] Not over the whole life of a range, also where one of them has expired. (S7)"""
+    """[PRD-27] Two acknowledged batches of a range never overlap, even if one has expired. (S7)"""
     return one.last < other.first or other.last < one.first
 
 
@@ -52,7 +52,7 @@ def no_two_acknowledged_records_share_an_offset(one: Acknowledged, other: Acknow
 def an_answered_batch_is_acknowledged_where_it_stands(
     heard: Heard, acknowledged: Acknowledged | None
 ) -> bool:
-    """[PRD-31] The primary's offsets are reported, also where they differ from the plan. (S8)"""
+    """[PRD-31] A batch is acknowledged exactly if it succeeded, at the primary's offsets. (S8)"""
     match heard.reply:
         case Appended(last):
             return (
@@ -79,7 +79,7 @@ def a_plan_raises_the_counter_by_its_batch(before: Seen, count: Count, after: Se
     "an answer names the head", lambda before, heard, _: is_answer(heard) and is_head(before, heard)
 )
 def an_answer_only_raises_the_counter(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[PRD-23] An adopted answer moves the counter past it, and never down. (S9)"""
+    """[PRD-23] A success for the cached head moves the counter past the batch, never down. (S9)"""
     if not isinstance(heard.reply, Appended) or not is_head(before, heard):
         return True
     return after.counter == max(before.next_offset, heard.reply.last + 1)
@@ -91,7 +91,7 @@ def an_answer_only_raises_the_counter(before: Seen, heard: Heard, after: Seen) -
     lambda before, heard, _: is_answer(heard) and not is_head(before, heard),
 )
 def an_answer_for_another_segment_changes_nothing(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[PRD-24] An answer for a closed segment does not own the range's end. (S10)"""
+    """[PRD-24] A success for any segment but the cached head leaves the frontend as it is. (S10)"""
     return is_head(before, heard) or not isinstance(heard.reply, Appended) or before == after
 
 
@@ -100,7 +100,7 @@ def an_answer_for_another_segment_changes_nothing(before: Seen, heard: Heard, af
     "an answer names the head", lambda before, heard, _: is_answer(heard) and is_head(before, heard)
 )
 def an_adopted_answer_ends_the_wait(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[PRD-25] What the primary reports is the end, also where it was planned so. (S20)"""
+    """[PRD-25] A range counts as recovered once a batch to its cached head has succeeded. (S20)"""
     if not isinstance(heard.reply, Appended) or not is_head(before, heard):
         return True
     return after.is_recovered
@@ -114,7 +114,11 @@ def an_adopted_answer_ends_the_wait(before: Seen, heard: Heard, after: Seen) -> 
 def a_refused_batch_is_held_once_behind_an_own_fence(
     before: Seen, heard: Heard, now: Millis, window: Millis, *, is_again: bool, is_held: bool
 ) -> bool:
-    """[PRD-29] The answer to the fence opens the next segment in a moment. (P4)"""
+    """[PRD-29] A batch is held for a retry exactly if its frontend's own fence refused it. (P4)
+
+    A fence counts as its own while it is awaited, or if the view lists the segment as sealed.
+    No batch is held twice.
+    """
     segment, awaited = entry_of(before.listing, heard.segment_id), before.awaited
     is_recorded = segment is not None and segment.state is State.SEALED
     is_awaited = (
@@ -129,22 +133,22 @@ def a_refused_batch_is_held_once_behind_an_own_fence(
 @after("a stored batch")
 @where("the range is retired", lambda block, _: block.state is not State.ACTIVE)
 def a_retired_range_takes_no_record(block: Range, heard: Heard) -> bool:
-    """[ROL-41] After its children exist, no batch is answered with success in it. (S14)"""
+    """[ROL-41] No batch succeeds in a range that is retired. (S14)"""
     return block.state is State.ACTIVE or not isinstance(heard.reply, Appended)
 
 
 @everywhere
 def a_record_lies_in_the_range_that_owns_its_key(position: Position, block: Range | None) -> bool:
-    """[PRD-3] The range that it was acknowledged in covers the position of its key. (S36)
+    """[PRD-3] A record is acknowledged in a range that covers the position of its key. (S36)
 
-    No block where the control plane does not list the range.
+    `block` is None if the control plane does not list the range.
     """
     return block is not None and block.key_start <= position < block.key_end
 
 
 @where("more than one record was acknowledged", lambda acknowledged: len(acknowledged) > 1)
 def no_offset_is_given_twice(acknowledged: Sequence[Record]) -> bool:
-    """[PRD-27] Over the whole life of a range, also where what stood there has expired. (S7)"""
+    """[PRD-27] A range's acknowledged records, even expired ones, have distinct offsets. (S7)"""
     offsets = [record.offset for record in acknowledged]
     return len(set(offsets)) == len(offsets)
 
@@ -153,7 +157,7 @@ def no_offset_is_given_twice(acknowledged: Sequence[Record]) -> bool:
 def no_two_acknowledged_batches_share_an_offset(
     batches: tuple[Acknowledged | Expired, ...],
 ) -> bool:
-    """[PRD-27] Not in the whole life of a range, what has expired included. (S7)"""
+    """[PRD-27] The acknowledged batches of a range, even expired ones, never overlap. (S7)"""
     spans = sorted((batch.first, batch.last) for batch in batches)
     return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
 
@@ -161,19 +165,19 @@ def no_two_acknowledged_batches_share_an_offset(
 @after("a failed batch")
 @everywhere
 def a_failed_batch_gives_no_offsets_back(before: Seen, after: Seen) -> bool:
-    """[PRD-18] It may stand in the log all the same, so its offsets are spent. (S9)"""
+    """[PRD-18] A failed batch leaves the frontend unchanged, as it may have been stored. (S9)"""
     return before == after
 
 
 @after("a failed plan")
 @everywhere
 def a_plan_that_fails_changes_nothing(before: Seen, after: Seen) -> bool:
-    """[PRD-17] On an error the frontend is the one that was given. (S11)"""
+    """[PRD-17] A plan that returns an error leaves the frontend unchanged. (S11)"""
     return before == after
 
 
 def is_answer(heard: Heard) -> bool:
-    """Whether a batch is answered with where it stands."""
+    """Whether the reply to a batch is a success (`Appended`)."""
     return isinstance(heard.reply, Appended)
 
 

@@ -42,7 +42,7 @@ def the_segments_of_a_range_tile_its_offsets(listing: Listing) -> bool:
     ),
 )
 def a_new_segment_begins_where_the_sealed_ones_end(before: Listing, after: Listing) -> bool:
-    """[RNG-16] Where none is listed any more, any start will do. (S1)"""
+    """[RNG-16] A new segment starts at the highest listed edge, if any edge is listed. (S1)"""
     edges = [edge for _, segment in before if (edge := edge_of(segment)) is not None]
     return all(
         not edges or segment.start_offset == max(edges)
@@ -65,7 +65,7 @@ def a_range_has_at_most_one_head(listing: Listing) -> bool:
 def a_seal_that_comes_second_moves_nothing(
     before: Listing, segment_id: SegmentId, after: Listing
 ) -> bool:
-    """[RNG-19] Neither length nor bytes, time nor replicas, also where it says the same. (S6)"""
+    """[RNG-19] Sealing a sealed segment changes nothing that the control plane lists. (S6)"""
     segment = entry_of(before, segment_id)
     return segment is None or segment.state is State.ACTIVE or before == after
 
@@ -101,7 +101,7 @@ def the_active_ranges_tile_the_keyspace(blocks: Blocks) -> bool:
     lambda block, listing: block.state is not State.ACTIVE and bool(listing),
 )
 def a_retired_range_has_no_head(block: Range, listing: Listing) -> bool:
-    """[ROL-40] While a range has a head it has no successor: its last segment is sealed. (S2, S13)
+    """[ROL-40] Every segment of a retired range is sealed. (S2, S13)
 
     The listing is that of the range alone.
     """
@@ -112,7 +112,7 @@ def a_retired_range_has_no_head(block: Range, listing: Listing) -> bool:
 
 @where("a range has ancestors", lambda blocks: any(block.parents for _, block in blocks))
 def an_ancestor_is_listed_once_and_after_its_own(blocks: Blocks) -> bool:
-    """[RNG-12] A child reads each of them once, in the order in which they were written. (S15)"""
+    """[RNG-12] A range lists each ancestor once, after that ancestor's own ancestors. (S15)"""
     known = dict(blocks)
     return all(
         len(set(block.parents)) == len(block.parents)
@@ -127,7 +127,7 @@ def an_ancestor_is_listed_once_and_after_its_own(blocks: Blocks) -> bool:
 @after("a reshape")
 @everywhere
 def a_reshape_moves_no_segment(before: Listing, after: Listing) -> bool:
-    """[RNG-47] The parents' segments stay theirs, at their offsets and their lengths. (S15)"""
+    """[RNG-47] A split or a merge leaves all listed segments unchanged. (S15)"""
     return before == after
 
 
@@ -136,16 +136,14 @@ def a_reshape_moves_no_segment(before: Listing, after: Listing) -> bool:
 def a_refused_reshape_changes_nothing(
     before: tuple[Blocks, Listing, Seen], after: tuple[Blocks, Listing, Seen]
 ) -> bool:
-    """[RNG-15] Neither the control plane nor the frontend, so it can be tried again. (P9)"""
+    """[RNG-15] A refused split or merge changes neither control plane nor frontend. (P9)"""
     return before == after
 
 
 @after("any change")
 @where("a range was listed", lambda before, _: bool(before))
 def a_range_that_was_listed_keeps_its_block(before: Blocks, after: Blocks) -> bool:
-    """[RNG-8] Its id stands for the same keys and the same ancestors for good, and never opens
-    again. (S15, S36)
-    """
+    """[RNG-8] A range stays listed with its keys and ancestors, and never reopens. (S15, S36)"""
     now = dict(after)
     return all(
         (other := now.get(range_id)) is not None
@@ -178,7 +176,7 @@ def only_a_sealed_segment_is_removed(before: Catalog, after: Catalog) -> bool:
     lambda asked, after: any(True for _ in _answered(asked, after)),
 )
 def a_commit_that_is_answered_stands(asked: Asked, after: Catalog) -> bool:
-    """[RNG-24] In each range that is active, at the position that it brought. (S31)"""
+    """[RNG-24] The control plane holds a successful commit's positions in active ranges. (S31)"""
     committed = whole(after).committed
     return all(
         (command.group, command.topic) in committed
@@ -191,12 +189,12 @@ def a_commit_that_is_answered_stands(asked: Asked, after: Catalog) -> bool:
     "a segment has expired, and one is listed", lambda listing, gone: bool(listing) and bool(gone)
 )
 def an_expired_id_is_not_given_again(listing: Listing, gone: frozenset[SegmentId]) -> bool:
-    """[PRD-10] The next segment has another id than all that were there before it. (S27)"""
+    """[PRD-10] No listed segment has the id of a segment that has expired. (S27)"""
     return all(segment_id not in gone for segment_id, _ in listing)
 
 
 def _answered(asked: Asked, after: Catalog) -> Iterator[tuple[CommitOffset, RangeId]]:
-    """Each commit that was answered, with each of its ranges that is active."""
+    """Yield each successful commit with each range for which its position must be stored."""
     now = whole(after)
     return (
         (command, range_id)

@@ -29,7 +29,7 @@ Reads = Sequence[tuple[Broker, SegmentId]]
 @after("a request for a page")
 @everywhere
 def a_page_leaves_the_frontend_as_it_was(before: Seen, after: Seen) -> bool:
-    """[RDG-34] Who reads can share a frontend with who writes."""
+    """[RDG-34] Reading a page changes nothing in the frontend, so it cannot disturb a producer."""
     return before == after
 
 
@@ -39,9 +39,9 @@ def a_page_leaves_the_frontend_as_it_was(before: Seen, after: Seen) -> bool:
     lambda passage: bool(passage.passed or passage.page.records),
 )
 def a_page_delivers_what_is_stored_between_its_cursors(passage: Passage) -> bool:
-    """[RDG-14] Each record of the slice once and in order, and none from elsewhere. (S15, S16)
+    """[RDG-14] A page delivers the records between its cursors, once and in order. (S15, S16)
 
-    A record that has expired may come all the same, from a copy that is not removed yet.
+    Only the range's keys count. An expired record may be missing, or come from a remaining copy.
     """
     return ideal.is_taken_in_order(passage.passed, passage.page.records)
 
@@ -52,10 +52,9 @@ def a_page_delivers_what_is_stored_between_its_cursors(passage: Passage) -> bool
     lambda passage: any(each.is_known for each in lost_in(passage)),
 )
 def a_page_lists_what_it_passed_and_is_no_longer_stored(passage: Passage) -> bool:
-    """[RDG-20] Whatever the consumer does not get, it is told of. (S17)
+    """[RDG-20] A page lists a skip for each lost record that it passes. (S17)
 
-    As far as the frontend can know: what lies at or above its own counter of the range is not
-    asked for here.
+    This is required only below the frontend's counter, since it cannot know of later records.
     """
     return all(is_told(passage, each) for each in lost_in(passage) if each.is_known)
 
@@ -64,10 +63,10 @@ def a_page_lists_what_it_passed_and_is_no_longer_stored(passage: Passage) -> boo
 @after("a page")
 @where("the page passed a record that is gone", lambda passage: any(True for _ in lost_in(passage)))
 def a_page_lists_every_loss_that_it_passed(passage: Passage) -> bool:
-    """[RDG-20] Whatever the consumer does not get, it is told of, whoever knows of it. (S17)
+    """[RDG-20] A page lists a skip for each lost record it passes, even above the counter. (S17)
 
-    Tempting and false: where an ancestor lists nothing and its end was never learned, a page from
-    its start passes it without a word.
+    Tempting and false: if an ancestor lists no segment and its end was never learned, a page from
+    its start passes it without a skip.
     """
     return all(is_told(passage, each) for each in lost_in(passage))
 
@@ -75,7 +74,7 @@ def a_page_lists_every_loss_that_it_passed(passage: Passage) -> bool:
 @after("a page")
 @where("the page lists a skip", lambda passage: bool(passage.page.skips))
 def a_skip_covers_nothing_that_is_stored(passage: Passage) -> bool:
-    """[RDG-20] Skips stand oldest first, are not empty, and hide nothing. (S17)"""
+    """[RDG-20] A page's skips are in order, are not empty, and cover no stored record. (S17)"""
     skips = passage.page.skips
     places = [(passage.sources.index(skip.source_range_id), skip.from_offset) for skip in skips]
     return (
@@ -93,7 +92,7 @@ def a_skip_covers_nothing_that_is_stored(passage: Passage) -> bool:
 @after("a page")
 @where("the page lists a skip", lambda passage: bool(passage.page.skips))
 def a_skip_is_behind_the_cursor(passage: Passage) -> bool:
-    """[RDG-20] A page lists only what its cursor has passed; the rest, the next one lists. (S17)"""
+    """[RDG-20] Each skip of a page ends at or before the cursor that the page returns. (S17)"""
     source, offset = cursor_of(passage.page.cursor)
     return all(
         (passage.sources.index(skip.source_range_id), skip.from_offset + (skip.offsets or 0))
@@ -105,14 +104,14 @@ def a_skip_is_behind_the_cursor(passage: Passage) -> bool:
 @after("a page")
 @everywhere
 def a_page_keeps_within_its_budget(passage: Passage) -> bool:
-    """[RDG-9] What is left out by the slice does not count, what is delivered does. (S33)"""
+    """[RDG-9] A page delivers no more records than the consumer asked for. (S33)"""
     return len(passage.page.records) <= passage.budget
 
 
 @after("a request for a page")
 @where("a store was asked", lambda reads, _: bool(reads))
 def a_page_asks_primaries_alone(reads: Reads, listing: Listing) -> bool:
-    """[RDG-7] Each read goes to the head of the segment's replica set. (S33)"""
+    """[RDG-7] Each read goes to the listed primary of its segment. (S33)"""
     return all(
         (segment := entry_of(listing, segment_id)) is not None and segment.replica_set[0] == broker
         for broker, segment_id in reads
@@ -122,24 +121,24 @@ def a_page_asks_primaries_alone(reads: Reads, listing: Listing) -> bool:
 @after("a request for a page")
 @where("a read has failed", lambda is_failed, _: is_failed)
 def a_failed_read_fails_the_page(is_failed: bool, answer: Page | Refusal) -> bool:
-    """[RDG-8] No record, no cursor, no skip: the consumer stays where it was. (S17, S18)"""
+    """[RDG-8] If any read from a store fails, the whole page is refused. (S17, S18)"""
     return not is_failed or isinstance(answer, Refusal)
 
 
 @after("a request for a page")
 @where("the end of the range is not known", lambda seen, _: not seen.is_recovered)
 def a_range_whose_end_is_unknown_serves_no_page(seen: Seen, answer: Page | Refusal) -> bool:
-    """[RDG-16] An empty page would say that there is nothing. (S18)"""
+    """[RDG-16] An unrecovered range refuses a page, since an empty one would mislead. (S18)"""
     return seen.is_recovered or isinstance(answer, Refusal)
 
 
 @after("a page")
 @where("the page has room left", lambda passage, _: len(passage.page.records) < passage.budget)
 def a_page_with_room_has_read_to_the_known_end(passage: Passage, seen: Seen) -> bool:
-    """[RDG-33] A consumer that gets less than it asked for stands at the end. (S18, S19, P5)
+    """[RDG-33] A page that is not full reaches the known end of the range itself. (S18, S19, P5)
 
-    At the edge of every segment of the range itself that its frontend lists with records in it,
-    and at the counter where that lies in an open one.
+    That is the highest end of the segments in the view that are not empty. A sealed segment ends
+    at its edge, and an active one at the counter.
     """
     if len(passage.page.records) >= passage.budget:
         return True
@@ -156,15 +155,15 @@ def a_page_with_room_has_read_to_the_known_end(passage: Passage, seen: Seen) -> 
 @after("a page")
 @everywhere
 def a_consumer_never_leaves_the_range_itself(passage: Passage) -> bool:
-    """[RDG-18] Caught up, the cursor stays on the last source: more may come. (S34)"""
+    """[RDG-18] A cursor never moves past the last source, where more records may arrive. (S34)"""
     return cursor_of(passage.page.cursor).source < len(passage.sources)
 
 
 @everywhere
 def a_consumer_stands_within_the_log(end: Offset, cursor: ConsumeCursor) -> bool:
-    """[RDG-31] What it was given was in the log and stays there, so the log reaches as far. (S37)
+    """[RDG-31] A consumer's cursor is never past the end of the range that it points into. (S37)
 
-    The end of the source that it stands in: of all that was ever acknowledged or is stored.
+    `end` covers all records of that range that are stored or were ever acknowledged.
     """
     return cursor_of(cursor).offset <= end
 
@@ -173,7 +172,7 @@ def a_consumer_stands_within_the_log(end: Offset, cursor: ConsumeCursor) -> bool
 def a_read_answers_the_next_listed_record(
     offset: Offset, budget: Count, reply: ReadReply, stretch: Sequence[Passed]
 ) -> bool:
-    """[RDG-33] It answers `eof` only where nothing is stored of all that is known. (S19, S33)
+    """[RDG-33] A read returns the next stored records, or `eof` if it knows of none. (S19, S33)
 
     The stretch is what the stores hold of the segments that the frontend lists for the range.
     """
@@ -190,7 +189,10 @@ def a_read_answers_the_next_listed_record(
 
 @where("two stretches came", lambda stretches: len(stretches) > 1)
 def a_page_stands_in_order(stretches: Sequence[tuple[int, int, int]]) -> bool:
-    """[RDG-14] Of each stretch of records: its source, its first offset, how many. (S15, S16)"""
+    """[RDG-14] A page's records are ordered by source and offset, and none repeats. (S15, S16)
+
+    Each stretch is a run of records, given as (source, first offset, count).
+    """
     return all(
         one[0] < other[0] or (one[0] == other[0] and one[1] + one[2] <= other[1])
         for one, other in pairwise(stretches)
@@ -206,9 +208,9 @@ def a_page_stands_in_order(stretches: Sequence[tuple[int, int, int]]) -> bool:
 def a_skip_counts_each_offset_that_is_gone_once(
     passage: Passage, source: int, offset: Offset, is_gone: bool
 ) -> bool:
-    """[RDG-21] Whatever the page passed and nobody stores lies in one skip, all else in none. (S17)
+    """[RDG-21] A lost offset that a page passed is in one skip, and any other in none. (S17)
 
-    Said of one offset of a source. A skip of unknown length says nothing of single offsets.
+    This checks one offset of one source. It holds if a skip of unknown length reaches the offset.
     """
     skips = list(skips_before(passage, source, offset))
     if any(skip.offsets is None for skip in skips):
@@ -220,7 +222,7 @@ def a_skip_counts_each_offset_that_is_gone_once(
 @after("a page")
 @everywhere
 def a_page_never_goes_back(passage: Passage) -> bool:
-    """[RDG-11] Whatever it found, its cursor is not before the one it was asked with. (S16)"""
+    """[RDG-11] A page's cursor is never before the cursor of the request. (S16)"""
     return cursor_of(passage.asked) <= cursor_of(passage.page.cursor)
 
 
@@ -231,9 +233,9 @@ def a_turn_adds_only_of_its_source(
     stretches: Sequence[tuple[int, int, int]],
     skips: Sequence[Skip],
 ) -> bool:
-    """[RDG-12] A page that stands in one source takes nothing from another. (S15, S16)
+    """[RDG-12] One turn of the paging loop adds records and skips of one source only. (S15, S16)
 
-    The stretches and skips are those that came since it stood there.
+    `stood` is the cursor before the turn, and names that source.
     """
     return all(source == stood.source for source, _, _ in stretches) and all(
         passage.sources.index(skip.source_range_id) == stood.source for skip in skips
@@ -242,7 +244,7 @@ def a_turn_adds_only_of_its_source(
 
 @everywhere
 def a_turn_stays_in_its_source_or_begins_the_next(stood: Cursor, page: Page) -> bool:
-    """[RDG-12] No source is passed over, and none is begun behind its start. (S15, S16)"""
+    """[RDG-12] A turn of the paging loop keeps its source, or starts the next at 0. (S15, S16)"""
     now = cursor_of(page.cursor)
     return now.source == stood.source or now == Cursor(stood.source + 1, Offset(0))
 
@@ -252,7 +254,7 @@ def a_turn_stays_in_its_source_or_begins_the_next(stood: Cursor, page: Page) -> 
     lambda passage: any(skip.offsets is None for skip in passage.page.skips),
 )
 def a_skip_of_unknown_length_ends_its_source(passage: Passage) -> bool:
-    """[RDG-23] What nobody could count is passed with the whole source. (S17)"""
+    """[RDG-23] After a skip of unknown length, the cursor is in a later source. (S17)"""
     source, _ = cursor_of(passage.page.cursor)
     return all(
         skip.offsets is not None or passage.sources.index(skip.source_range_id) < source
@@ -264,10 +266,10 @@ def a_skip_of_unknown_length_ends_its_source(passage: Passage) -> bool:
 def a_read_steps_over_no_stored_record(
     offset: Offset, behind: Offset | None, came: Sequence[Record], each: Passed
 ) -> bool:
-    """[RDG-4] What is stored from the offset to the last record that came, came, and once. (S19)
+    """[RDG-4] A read returns each stored record from `offset` to its last record once. (S19)
 
-    Said of one record, and of what came at its offset; behind the last one nothing came, and no
-    such place is there where the answer was `eof`, as it always is below 0.
+    This checks one record, `each`, against what `came` at its offset. `behind` is the offset after
+    the last returned record, or None for `eof`, which is always the answer below offset 0.
     """
     if not each.is_stored or each.offset < offset:
         return not came
@@ -278,7 +280,7 @@ def a_read_steps_over_no_stored_record(
 
 @everywhere
 def a_page_of_a_history_is_further_on(asked: HistoryCursor, page: HistoryPage) -> bool:
-    """[RDG-27] Whatever it holds, so that a loop over the pages comes to an end. (S34, P8)"""
+    """[RDG-27] Each page of a history advances the cursor, or returns DONE. (S34, P8)"""
     if asked == DONE or page.cursor == DONE:  # noqa: PLR1714 - what is unknown has no hash
         return page.cursor == DONE
     place = asked if isinstance(asked, Cursor) else Cursor(0, Offset(0))
@@ -287,7 +289,7 @@ def a_page_of_a_history_is_further_on(asked: HistoryCursor, page: HistoryPage) -
 
 @where("the budget is empty", lambda budget, _: budget < 1)
 def an_empty_budget_is_refused(budget: Count, answer: object) -> bool:
-    """[RDG-10] No page of it could be filled, and none makes progress. (S33)"""
+    """[RDG-10] A request for fewer than one record is refused. (S33)"""
     return budget >= 1 or isinstance(answer, Refusal)
 
 
@@ -296,16 +298,16 @@ def an_empty_budget_is_refused(budget: Count, answer: object) -> bool:
     lambda pages, stretch: bool(stretch) or any(page.records for page in pages),
 )
 def a_history_holds_what_is_listed(pages: Sequence[HistoryPage], stretch: Sequence[Passed]) -> bool:
-    """[RDG-12] Ancestors first, each record of the slice once, and then the range's own. (S15)
+    """[RDG-12] A history has each stored record of the range's keys once, ancestors first. (S15)
 
-    Of the stretch only those count as stored that the frontend knows of; later ones may come.
+    In `stretch`, only records that the frontend knows of count as stored. Later ones are optional.
     """
     return ideal.is_taken_in_order(stretch, [each for page in pages for each in page.records])
 
 
 @everywhere
 def paging_a_history_ends(pages: Sequence[HistoryPage]) -> bool:
-    """[RDG-28] Whatever a page holds, the next one is further on, and one is the last. (S34, P8)"""
+    """[RDG-28] Paging through a history ends with a page whose cursor is DONE. (S34, P8)"""
     return bool(pages) and pages[-1].cursor == DONE
 
 
@@ -314,15 +316,15 @@ def paging_a_history_ends(pages: Sequence[HistoryPage]) -> bool:
 def a_group_resumes_where_it_committed(
     promised: ConsumeCursor | None, resumed: ConsumeCursor
 ) -> bool:
-    """[RNG-26] A commit that was answered is found again. (S31)
+    """[RNG-26] A group resumes at the position of its acknowledged commit. (S31)
 
-    None was promised where none was answered, and none is where the range was retired since.
+    `promised` is None if no commit was acknowledged, or if the range has been retired since.
     """
     return promised is None or resumed == promised
 
 
 def skips_before(passage: Passage, source: int, offset: Offset) -> Iterator[Skip]:
-    """The skips of a source that begin at an offset or before it."""
+    """Yield the page's skips in one source that begin at or before an offset."""
     return (
         skip
         for skip in passage.page.skips
@@ -331,7 +333,7 @@ def skips_before(passage: Passage, source: int, offset: Offset) -> Iterator[Skip
 
 
 def lost_in(passage: Passage) -> Iterator[Passed]:
-    """What the page passed, did not deliver, and nobody stores any more."""
+    """Yield the records of the range's keys that a page left out and that are no longer stored."""
     missing = ideal.missing(passage.passed, passage.page.records)
     return (each for each in missing if not each.is_stored)
 
@@ -349,5 +351,5 @@ def covers(passage: Passage, skip: Skip, each: Passed) -> bool:
 
 
 def cursor_of(cursor: ConsumeCursor) -> Cursor:
-    """A cursor, also where it is the start."""
+    """Convert `start` to the first cursor, and return any other cursor unchanged."""
     return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))

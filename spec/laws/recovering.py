@@ -11,21 +11,21 @@ from malachi_model.spec.vocabulary import Page
 def a_read_that_began_earlier_is_given_up(
     before: tuple[Viewed, ...], after: tuple[Viewed, ...]
 ) -> bool:
-    """[RFR-4] With a read that is installed, those that began before it are gone. (S21)"""
+    """[RFR-4] Installing a pending read discards the reads that began before it. (S21)"""
     return len(after) < len(before) and after == before[len(before) - len(after) :]
 
 
 @after("a restart")
 @everywhere
 def a_restart_keeps_nothing(after: Seen, listing: Listing) -> bool:
-    """[RFR-28] The view is what the control plane lists now, and nothing else is known. (S18)"""
+    """[RFR-28] A restarted frontend knows only what the control plane lists now. (S18)"""
     return after == Seen(None, None, None, None, None, listing, (), is_recovered=True)
 
 
 @after("a refused batch", "a failed batch", "a recorded seal")
 @where("a recovery was due", lambda before, _: not before.is_recovered)
 def a_seal_leaves_a_recovery_due(before: Seen, after: Seen) -> bool:
-    """[RFR-27] Where one segment ends is not where the range does. (S20)"""
+    """[RFR-27] A range stays unrecovered after a seal, or a refused or failed batch. (S20)"""
     return before.is_recovered or not after.is_recovered
 
 
@@ -35,7 +35,7 @@ def a_seal_leaves_a_recovery_due(before: Seen, after: Seen) -> bool:
     lambda seen, _: bool(seen.listing) and seen.is_recovered,
 )
 def a_recovery_learns_where_the_range_ends(seen: Seen, stored: Stored | None) -> bool:
-    """[RFR-29] The edge of its last segment, or what that one's primary holds now. (S18)"""
+    """[RFR-29] A successful recovery leaves the counter at or past the range's end. (S18)"""
     if not seen.listing or not seen.is_recovered:
         return True
     _, segment = seen.listing[-1]
@@ -47,7 +47,7 @@ def a_recovery_learns_where_the_range_ends(seen: Seen, stored: Stored | None) ->
 
 @where("a recovery is due", lambda seen, _: not seen.is_recovered)
 def an_unrecovered_range_is_not_read(seen: Seen, reply: Page | Refusal) -> bool:
-    """[RDG-16] A page that stops at an end which nobody knows would look like all of it. (S18)"""
+    """[RDG-16] An unrecovered range answers a consumer with `metadata_unavailable`. (S18)"""
     return seen.is_recovered or isinstance(reply, MetadataUnavailable)
 
 
@@ -57,7 +57,7 @@ def an_unrecovered_range_is_not_read(seen: Seen, reply: Page | Refusal) -> bool:
     lambda seen, _: seen.counter is None and bool(seen.listing),
 )
 def a_range_whose_end_was_never_learned_is_not_read(seen: Seen, reply: Page | Refusal) -> bool:
-    """[RDG-16] Whether or not a recovery has failed yet. (S18)
+    """[RDG-16] A frontend serves no page of a range with segments but without a counter. (S18)
 
     Tempting and false: between the refresh that brings a range and its recovery, the frontend
     holds no counter, and answers a page that is empty and successful.

@@ -23,7 +23,7 @@ from malachi_model.spec.words import asked_for, last_words, rank_of, shows, to_s
 @after("a refresh alone")
 @where("a head is cached", lambda before, after: before.head is not None or after.head is not None)
 def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
-    """[RFR-12] A stale head is dropped, and the counter set to the sealed edge. (S22)"""
+    """[RFR-12] A refresh drops exactly the stale heads, and continues at any known edge. (S22)"""
     if before.head is None:
         return after.head is None
     if after.is_retired and not is_sealed_in(after.listing, before.head.id):  # RFR-13
@@ -37,7 +37,7 @@ def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
 @after("a refresh")
 @where("a roll is owed", lambda before, after: before.owed is not None or after.owed is not None)
 def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -> bool:
-    """[RFR-15] Sealed, or followed by a later head: otherwise an owed roll stays owed. (S22)"""
+    """[RFR-15] A refresh drops an owed roll exactly if the view shows its segment closed. (S22)"""
     if before.owed is None:
         return after.owed is None
     head = before.head
@@ -50,7 +50,7 @@ def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -
 @after("a recovery", "a mute recovery")
 @everywhere
 def a_recovery_only_raises(before: Seen, after: Seen) -> bool:
-    """[RFR-20] Neither the counter nor the sequence goes back to what was recovered. (S9)"""
+    """[RFR-20] A recovery lowers neither the counter nor the sequence. (S9)"""
     return after.next_offset >= before.next_offset and (after.sequence or 0) >= (
         before.sequence or 0
     )
@@ -59,14 +59,14 @@ def a_recovery_only_raises(before: Seen, after: Seen) -> bool:
 @after("a recovery")
 @everywhere
 def a_recovery_that_learns_the_end_ends_the_wait(after: Seen) -> bool:
-    """[RFR-21] The range is readable from then on. (S20, P6)"""
+    """[RFR-21] A range counts as recovered once a recovery has learned its end. (S20, P6)"""
     return after.is_recovered
 
 
 @after("a mute recovery")
 @where("the end was known", lambda before, _: has_learned(before) and before.is_recovered)
 def a_known_end_survives_a_mute_primary(before: Seen, after: Seen) -> bool:
-    """[RFR-23] The end a frontend holds is real, and one more silence takes nothing away. (S20)"""
+    """[RFR-23] A frontend keeps a known end when the primary does not answer a recovery. (S20)"""
     is_known = has_learned(before) and before.is_recovered
     return not is_known or (after.is_recovered and after.counter == before.counter)
 
@@ -74,7 +74,7 @@ def a_known_end_survives_a_mute_primary(before: Seen, after: Seen) -> bool:
 @after("a mute recovery")
 @where("no counter was held, or only a guess", lambda before, _: not has_learned(before))
 def an_unknown_end_is_admitted(before: Seen, after: Seen) -> bool:
-    """[RFR-22] A range whose end was never learned waits for it. (S18, S20)"""
+    """[RFR-22] If the primary is silent, a range with no known end is unrecovered. (S18, S20)"""
     if has_learned(before):
         return True
     return not after.is_recovered and after.next_offset == before.next_offset
@@ -88,7 +88,7 @@ def an_unknown_end_is_admitted(before: Seen, after: Seen) -> bool:
 def a_refresh_replays_what_was_commanded_since_the_read(
     read: Listing, before: Seen, after: Seen
 ) -> bool:
-    """[RFR-8] The oldest journaled command stands, if the read could take it. (S21)"""
+    """[RFR-8] A refresh replays the oldest journaled command, if it applies to the read. (S21)"""
     return not (before.journal and is_taken(read, before.journal[0])) or is_kept(
         before.journal[0], after.listing
     )
@@ -99,17 +99,17 @@ def a_refresh_replays_what_was_commanded_since_the_read(
 def a_command_brings_the_control_planes_own_view(
     before: Seen, after: Seen, listing: Listing
 ) -> bool:
-    """[RNG-42] What was refused or not answered is not applied to the view. (S21)"""
+    """[RNG-42] After a command, the view lists its old segments or the control plane's. (S21)"""
     return after.listing in (before.listing, listing)
 
 
 @tempting
 @where("the view lists a segment", lambda seen, _: bool(seen.listing))
 def a_view_holds_only_what_the_control_plane_said(seen: Seen, listing: Listing) -> bool:
-    """[RNG-42] It may be old, but it is never made up. (S21)
+    """[RNG-42] A view may be old, but lists each segment as the control plane once did. (S21)
 
-    Tempting and false: a journal keeps commands that were refused or came second, and an older
-    read takes them.
+    Tempting and false: a journal keeps commands that were refused or came second, and their
+    replay can succeed on an older read.
     """
     for segment_id, segment in seen.listing:
         truth = entry_of(listing, segment_id)
@@ -134,7 +134,7 @@ def a_view_holds_only_what_the_control_plane_said(seen: Seen, listing: Listing) 
     ),
 )
 def a_recovered_frontend_stands_at_the_edge(after: Seen) -> bool:
-    """[ROL-4] It would open the next segment where the last one that it knows of ends. (S1, P2)
+    """[ROL-4] After a recovery, a frontend without a head counts from the last edge. (S1, P2)
 
     Tempting and false: a refusal names the end of one copy, which a failover may have sealed
     lower, at the end of the others. No refresh takes the counter down again once the head is
@@ -151,7 +151,7 @@ def a_recovered_frontend_stands_at_the_edge(after: Seen) -> bool:
 @after("a refresh")
 @where("the view listed a segment", lambda before, _: bool(before.listing))
 def a_refresh_never_takes_the_view_back(before: Seen, after: Seen) -> bool:
-    """[RFR-8] What the frontend listed as there, or as sealed, it lists so afterwards. (S21)
+    """[RFR-8] A refresh removes no segment from the view, and reopens no sealed one. (S21)
 
     Tempting and false: the reply to an own command brings what others did since the read, and
     the journal does not.
@@ -169,7 +169,7 @@ def has_learned(seen: Seen) -> bool:
 
 
 def is_superseded(listing: Listing, roll: Roll) -> bool:
-    """Whether a view has moved past the segment of a roll."""
+    """Whether a listing shows a roll's segment as sealed, or a later segment as active."""
     segment = entry_of(listing, roll.segment_id)
     if segment is not None and segment.state is State.SEALED:
         return True
@@ -180,7 +180,7 @@ def is_superseded(listing: Listing, roll: Roll) -> bool:
 
 
 def is_taken(read: Listing, command: Command) -> bool:
-    """Whether a read could take a command that has an effect here."""
+    """Whether a command seals a segment that a read lists, or registers one where it lists none."""
     match command:
         case SealSegment(segment_id):
             return entry_of(read, segment_id) is not None
@@ -191,7 +191,7 @@ def is_taken(read: Listing, command: Command) -> bool:
 
 
 def is_kept(command: Command, after: Listing) -> bool:
-    """Whether the effect of such a command stands after the refresh."""
+    """Whether a listing shows the effect of a seal or a registration. Other commands pass."""
     match command:
         case SealSegment(segment_id):
             return is_sealed_in(after, segment_id)
@@ -211,7 +211,7 @@ def is_kept(command: Command, after: Listing) -> bool:
     ),
 )
 def an_unread_vnode_keeps_what_was_held(before: Known, read: Viewed, after: Known) -> bool:
-    """[RFR-2] A vnode that did not answer has not lost its topics. (S18, S21)"""
+    """[RFR-2] A refresh keeps the topics and groups of a vnode that did not answer. (S18, S21)"""
     return all(
         set(before.catalog[vnode].topics) <= set(after.catalog[vnode].topics)
         and set(before.catalog[vnode].committed) <= set(after.catalog[vnode].committed)
@@ -225,7 +225,7 @@ def an_unread_vnode_keeps_what_was_held(before: Known, read: Viewed, after: Know
 def a_refresh_with_nothing_to_replay_holds_what_it_read(
     before: Known, read: Viewed, after: Known
 ) -> bool:
-    """[RFR-1] The view is the read, vnode by vnode, and else what was held. (S21)"""
+    """[RFR-1] With an empty journal, each vnode is as read, or unchanged if it was silent. (S21)"""
     return bool(before.journal) or all(
         after.catalog[vnode] == (before if vnode in read.unread else read).catalog[vnode]
         for vnode in after.catalog
@@ -255,7 +255,7 @@ def a_refresh_holds_what_it_read_but_for_later_commands(read: Viewed, after: Kno
     lambda before, read, _: any(True for _ in to_survive(before, read)),
 )
 def what_the_read_can_take_survives_the_refresh(before: Known, read: Viewed, after: Known) -> bool:
-    """[RFR-8] The last word that this frontend journaled on each thing stands. (S21)"""
+    """[RFR-8] A refresh keeps the last journaled command on each subject, if replayable. (S21)"""
     view = whole(after.catalog)
     return all(shows(view, command) for command in to_survive(before, read))
 
@@ -264,7 +264,7 @@ def what_the_read_can_take_survives_the_refresh(before: Known, read: Viewed, aft
 @after("a refresh")
 @where("something was commanded since the read began", lambda read, _: bool(read.since))
 def what_was_commanded_since_the_read_survives_the_refresh(read: Viewed, after: Known) -> bool:
-    """[RFR-8] What this frontend did is seen as done, in its own view at least. (S21)
+    """[RFR-8] After a refresh, the view shows what its frontend did since the read began. (S21)
 
     Tempting and false: a command may rest on what others did since the read began. The reply to it
     showed that, the read does not, and the replay is refused. And one that only repeated what
@@ -280,7 +280,7 @@ def what_was_commanded_since_the_read_survives_the_refresh(read: Viewed, after: 
     lambda read, _: any(positions for _, positions in asked_for(read)),
 )
 def a_refresh_moves_no_position_back(read: Viewed, after: Known) -> bool:
-    """[RFR-33] Neither below what was read nor below what was committed since. (S31)"""
+    """[RFR-33] After a refresh, no position is below the one read or last committed since. (S31)"""
     now = whole(after.catalog).committed
     return all(
         range_id in now.get(key, {}) and rank_of(now[key][range_id]) >= rank_of(position)
@@ -292,23 +292,23 @@ def a_refresh_moves_no_position_back(read: Viewed, after: Known) -> bool:
 @after("a refresh")
 @everywhere
 def a_refresh_commands_nothing(before: Catalog | None, after: Catalog | None) -> bool:
-    """[RFR-8] The control plane has the journal's commands, and others have gone on. (S21)"""
+    """[RFR-8] A refresh replays the journal without changing the control plane. (S21)"""
     return before == after
 
 
 @after("a refresh")
 @everywhere
 def a_refresh_empties_the_journal(after: Known) -> bool:
-    """[RFR-7] What was replayed once is not replayed again. (S35)"""
+    """[RFR-7] The journal is empty after a refresh, so no command is replayed twice. (S35)"""
     return not after.journal
 
 
 @after("a call", "an unanswered call")
 @everywhere
 def the_journal_takes_what_changed_the_view(before: Known, asked: Asked, after: Known) -> bool:
-    """[RFR-6] Each command whose answer changed the view, behind the others, and no other. (S35)
+    """[RFR-6] A call journals exactly the commands whose reply changed the view, in order. (S35)
 
-    Command by command: the last of a call may take the view back to what it was before the first.
+    Each command counts separately, even if a later one of the same call undoes its change.
     """
     if before.journal is None or after.journal is None:
         return after.journal is before.journal
@@ -320,14 +320,14 @@ def the_journal_takes_what_changed_the_view(before: Known, asked: Asked, after: 
 def a_command_changes_the_view_only_by_its_answer(
     before: Known, after: Known, plane: Catalog
 ) -> bool:
-    """[RNG-42] The view is the control plane's own from then on, or what it was before. (S21)"""
+    """[RNG-42] After a call, the view is unchanged or equals the control plane's state. (S21)"""
     return after.catalog in (before.catalog, plane)
 
 
 @after("an unanswered call")
 @everywhere
 def a_command_without_an_answer_leaves_the_view(before: Known, after: Known) -> bool:
-    """[RNG-40] It may have happened or not, and the view says neither. (S21)"""
+    """[RNG-40] An unanswered command leaves the view unchanged, even if it was applied. (S21)"""
     return after.catalog == before.catalog
 
 
@@ -338,10 +338,10 @@ def a_command_without_an_answer_leaves_the_view(before: Known, after: Known) -> 
     lambda _, asked, __: all(isinstance(reply, Refusal) for _, reply in asked.heard),
 )
 def a_refused_command_leaves_the_view(before: Known, asked: Asked, after: Known) -> bool:
-    """[RNG-3] What the control plane did not do is not seen as done. (S21)
+    """[RNG-3] A call whose commands were all refused leaves the view unchanged. (S21)
 
     Tempting and false in the mode `raft`: whatever the log answers, the caller applies the command
-    to its own view, and where that is behind the command may take.
+    to its own view, and on an old view the command may succeed.
     """
     is_refused = all(isinstance(reply, Refusal) for _, reply in asked.heard)
     return not is_refused or after.catalog == before.catalog
@@ -356,7 +356,7 @@ def a_refused_command_leaves_the_view(before: Known, asked: Asked, after: Known)
     ),
 )
 def a_command_that_did_not_take_moves_no_head(before: Known, asked: Asked, after: Known) -> bool:
-    """[HEA-2] A head that is routed elsewhere was moved there by the control plane. (S21, S23)
+    """[HEA-2] If all commands of a heal fail, each head still cached is unchanged. (S21, S23)
 
     Tempting and false: the cached head follows `set_segment_replicas` whatever it was answered,
     also where it was not answered at all.
@@ -368,7 +368,7 @@ def a_command_that_did_not_take_moves_no_head(before: Known, asked: Asked, after
 @after("a heal")
 @everywhere
 def a_heal_is_answered_ok_only_if_every_command_took(asked: Asked) -> bool:
-    """[HEA-6] Else with the first answer that is no success. (S24)"""
+    """[HEA-6] A heal returns the first refusal of its commands, or `ok` if there is none. (S24)"""
     failed = [reply for _, reply in asked.heard if isinstance(reply, Refusal)]
     return asked.reply == (failed[0] if failed else Ok())
 
@@ -376,7 +376,7 @@ def a_heal_is_answered_ok_only_if_every_command_took(asked: Asked) -> bool:
 @after("a heal")
 @everywhere
 def a_heal_sends_every_command(asked: Asked, commands: tuple[Command, ...]) -> bool:
-    """[HEA-1] In their order, whatever the earlier ones were answered. (S24)"""
+    """[HEA-1] A heal sends all its commands in order, even after one has failed. (S24)"""
     return tuple(command for command, _ in asked.heard) == commands
 
 
@@ -393,7 +393,7 @@ def a_topic_is_unknown_only_where_the_view_lists_none(
 @after("a late command")
 @where("a position was committed", lambda before, _: any(whole(before).committed.values()))
 def what_lands_late_moves_no_position_back(before: Catalog, after: Catalog) -> bool:
-    """[RNG-24] What a client gave up does not undo what it was promised later. (S31)
+    """[RNG-24] A command that arrives after its caller gave up lowers no group's position. (S31)
 
     Tempting and false: the last commit wins, and the last is the one that arrives last.
     """
@@ -416,7 +416,7 @@ def what_lands_late_moves_no_position_back(before: Catalog, after: Catalog) -> b
     ),
 )
 def a_new_topic_has_no_positions(before: Catalog, after: Catalog) -> bool:
-    """[RNG-23] Its groups start at its start. (S31)
+    """[RNG-23] No group has a committed position in a range of a newly created topic. (S31)
 
     Tempting and false: what was committed for a deleted topic is kept under its name, and its root
     range comes again with the same id.
@@ -434,7 +434,7 @@ def a_new_topic_has_no_positions(before: Catalog, after: Catalog) -> bool:
 @after("a search for old segments")
 @everywhere
 def no_roll_is_owed_before_its_age(owed: int) -> bool:
-    """[HEA-24] What was opened a moment ago is not due. (S28)
+    """[HEA-24] A search for old segments rolls none that was opened a moment ago. (S28)
 
     Tempting and false: a registration that is replayed has no opening time, and what has none
     counts as due.
@@ -451,7 +451,7 @@ def no_roll_is_owed_before_its_age(owed: int) -> bool:
 def a_retry_does_not_return_to_the_closed_segment(
     before: Seen, after: Seen, recorded: Listing | None
 ) -> bool:
-    """[RFR-30] Not without asking the control plane for the successor. (P3)
+    """[RFR-30] A plan does not adopt a dropped head again without asking the control plane. (P3)
 
     Tempting and false: a refusal drops the head and leaves the view, which still lists it. Where
     nobody sweeps or recovers, a segment below the frontend's sequence is one that it has dropped.
@@ -465,7 +465,7 @@ def a_retry_does_not_return_to_the_closed_segment(
 @after("a refresh alone")
 @where("a head is cached", lambda after: after.head is not None)
 def no_expired_head_survives_a_refresh(after: Seen) -> bool:
-    """[RFR-14] A head that stays belongs to a range which lists some segment. (S22, P3)
+    """[RFR-14] A refresh keeps a cached head only if its range lists some segment. (S22, P3)
 
     Tempting and false: a range whose segments have all expired looks like one whose first head
     the read has not seen yet.
@@ -480,7 +480,7 @@ def no_expired_head_survives_a_refresh(after: Seen) -> bool:
     lambda read, _: any(isinstance(each, CommitOffset) for each in read.since),
 )
 def a_group_that_was_set_back_stays_back(read: Viewed, after: Known) -> bool:
-    """[RFR-10] The last commit since the read began stands, though it is lower. (S31)
+    """[RFR-10] A refresh keeps the last commit since the read began, even if it is lower. (S31)
 
     Tempting and false: a replayed commit is raised to the position that the read brings.
     """

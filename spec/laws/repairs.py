@@ -39,7 +39,7 @@ class Placed(NamedTuple):
 @after("a step of a repair")
 @everywhere
 def a_reply_leaves_the_logs_copy_of_its_topic(held: TopicCopy, logged: TopicCopy) -> bool:
-    """[REP-1] When the call returns, whether the command or the call succeeded or not."""
+    """[REP-1] After a reply, even a refusal, the view has the shared log's copy of the topic."""
     return held == logged
 
 
@@ -48,7 +48,7 @@ def a_reply_leaves_the_logs_copy_of_its_topic(held: TopicCopy, logged: TopicCopy
 def a_refresh_keeps_what_replies_brought_and_replays_nothing(
     before: TopicCopy, read: TopicCopy, installed: TopicCopy, is_brought: bool
 ) -> bool:
-    """[REP-2] A topic stays if a reply has brought it since the read began, else is as read."""
+    """[REP-2] A refresh installs a topic as read, unless a reply brought it during the read."""
     return installed == (before if is_brought else read)
 
 
@@ -57,14 +57,14 @@ def a_refresh_keeps_what_replies_brought_and_replays_nothing(
 def a_topic_that_a_reply_brought_is_journaled(
     brought: frozenset[str], journaled: frozenset[str]
 ) -> bool:
-    """[REP-2] Also after a success that left the view as it was: refreshes go by the journal."""
+    """[REP-2] The journal names each topic that a reply brought, even an unchanged one."""
     return brought <= journaled
 
 
 @after("a step of a repair")
 @everywhere
 def a_topic_outlives_a_silent_vnode(before: TopicCopy, installed: TopicCopy) -> bool:
-    """[REP-3] Whether or not the frontend has ever read that vnode."""
+    """[REP-3] A refresh keeps a topic whose vnode did not answer, even if the vnode is new."""
     return installed == before
 
 
@@ -74,7 +74,10 @@ def a_topic_outlives_a_silent_vnode(before: TopicCopy, installed: TopicCopy) -> 
 @after("a step of a repair")
 @where("the last listed segment is sealed", lambda listing, _: _last_edge(listing) is not None)
 def a_segment_is_registered_at_the_listed_edge(listing: Listing, sent: RegisterSegment) -> bool:
-    """[REP-4] Under a higher id. The listing is the frontend's when the produce begins."""
+    """[REP-4] After a sealed segment, the next is registered at its edge, under a higher id.
+
+    `listing` is from the frontend's view when the produce begins.
+    """
     edge = _last_edge(listing)
     return edge is None or (sent.start_offset == edge and sent.segment_id > listing[-1][0])
 
@@ -82,7 +85,7 @@ def a_segment_is_registered_at_the_listed_edge(listing: Listing, sent: RegisterS
 @after("a step of a repair")
 @everywhere
 def a_sealed_refusal_is_remembered(refusing: SegmentId, closed: SegmentId | None) -> bool:
-    """[REP-5] The frontend notes that this segment of the range is closed, or a later one."""
+    """[REP-5] After a `sealed` refusal, a frontend notes that segment or a later one as closed."""
     return closed is not None and closed >= refusing
 
 
@@ -103,7 +106,7 @@ def a_refused_producer_tries_the_next_segment_first(
 def no_record_is_served_at_or_above_the_horizon(
     served: Offset, listing: Listing, mark: Offset
 ) -> bool:
-    """[REP-6] It lies below a listed edge, or below what a majority is known to hold."""
+    """[REP-6] A served record is below a listed edge, or below what a majority is known to hold."""
     edges = (edge_of(each) or each.start_offset for _, each in listing)
     return served < max([mark, *edges])
 
@@ -113,7 +116,7 @@ def no_record_is_served_at_or_above_the_horizon(
 def a_recovery_takes_what_a_majority_holds(
     head: Segment, answers: Mapping[Broker, Offset], end: Offset | None
 ) -> bool:
-    """[REP-6] And nothing, if a silent replica that is level with the primary would change it."""
+    """[REP-6] A recovery learns the majority's end, or none if silent replicas could change it."""
     replicas, top = head.replica_set, answers[head.replica_set[0]]
     least = _held_by_a_majority([answers.get(each, head.start_offset) for each in replicas])
     most = _held_by_a_majority([answers.get(each, top) for each in replicas])
@@ -125,7 +128,7 @@ def a_recovery_takes_what_a_majority_holds(
 def a_majority_holds_what_a_frontend_takes_for_durable(
     mark: Offset, head: Segment, ends: Mapping[Broker, Offset]
 ) -> bool:
-    """[REP-6] The disks bear out each rise of the mark, whatever the frontend took it from."""
+    """[REP-6] A majority of the head's replicas holds all that a frontend marks as durable."""
     held = [ends.get(each, head.start_offset) for each in head.replica_set]
     return mark <= max(head.start_offset, _held_by_a_majority(held))
 
@@ -135,14 +138,14 @@ def a_majority_holds_what_a_frontend_takes_for_durable(
 def a_read_reaches_what_is_known_to_be_durable(
     stop: Offset, listing: Listing, mark: Offset
 ) -> bool:
-    """[REP-7] Where a frontend ends a read by itself, it lists no more records below its mark."""
+    """[REP-7] A frontend never assumes that a range ends before a record it lists as durable."""
     return not _lists_any(listing, stop, mark)
 
 
 @after("a step of a repair")
 @where("the ancestor has a listed edge", lambda _, listing, __: _last_edge(listing) is not None)
 def an_ancestor_ends_at_its_listed_edge(stop: Offset, listing: Listing, skipped: Offset) -> bool:
-    """[REP-8] A read leaves no listed record of it behind, and reports no loss above that edge."""
+    """[REP-8] A read omits no listed record of an ancestor, and reports no skip past its edge."""
     edge = _last_edge(listing)
     return edge is None or (not _lists_any(listing, stop, edge) and skipped <= edge)
 
@@ -150,7 +153,7 @@ def an_ancestor_ends_at_its_listed_edge(stop: Offset, listing: Listing, skipped:
 @after("a step of a repair")
 @where("the range is unrecovered", lambda is_unrecovered, _: is_unrecovered)
 def every_kind_of_read_refuses_an_unrecovered_range(is_unrecovered: bool, is_refused: bool) -> bool:
-    """[REP-8] A read by offset and a history too, and not only a consumer's page."""
+    """[REP-8] An unrecovered range refuses reads by offset, histories and consumers' pages."""
     return is_refused or not is_unrecovered
 
 
@@ -159,7 +162,7 @@ def every_kind_of_read_refuses_an_unrecovered_range(is_unrecovered: bool, is_ref
 def a_sealed_record_is_read_from_any_replica_or_the_read_fails(
     replicas: Replicas, gave: Mapping[Broker, bool], is_refused: bool
 ) -> bool:
-    """[REP-9] Unless one gives the record, all are asked, and no `eof` is believed."""
+    """[REP-9] If no replica returns a sealed record, the read fails after asking them all."""
     return any(gave.values()) or (gave.keys() >= {*replicas} and is_refused)
 
 
@@ -169,7 +172,10 @@ def a_sealed_record_is_read_from_any_replica_or_the_read_fails(
 @after("a step of a repair")
 @everywhere
 def a_range_keeps_its_edge(before: Listing, now: Listing, deleted: SegmentId | None) -> bool:
-    """[REP-10] Its last id and its edge stay until a higher id opens. Deleted records do go."""
+    """[REP-10] A range keeps its last segment id and its edge until a higher id is registered.
+
+    A deleted segment may stay listed for this purpose, but only with length 0.
+    """
     (last, _), left = before[-1], None if deleted is None else entry_of(now, deleted)
     if opened := dict(now).keys() - dict(before).keys():
         return min(opened) > last
@@ -180,7 +186,7 @@ def a_range_keeps_its_edge(before: Listing, now: Listing, deleted: SegmentId | N
 @after("a step of a repair")
 @everywhere
 def no_range_id_is_given_twice(unused: int, still_unused: int, given: Collection[int]) -> bool:
-    """[REP-11] The first id that no vnode lists or remembers never falls, and none is below it."""
+    """[REP-11] A topic's first unused range id never decreases, and no new id is below it."""
     return min([still_unused, *given]) >= unused
 
 
@@ -189,14 +195,14 @@ def no_range_id_is_given_twice(unused: int, still_unused: int, given: Collection
 def a_commit_that_would_move_its_group_back_is_refused(
     before: Positions, asked: Positions, now: Positions, is_refused: bool
 ) -> bool:
-    """[REP-12] As a whole: none of its positions is taken."""
+    """[REP-12] A commit that would lower any position is refused, and changes no position."""
     return not _lowers(before, asked) or (is_refused and now == before)
 
 
 @after("a step of a repair")
 @where("the segment is active", lambda before, *_: before.is_active)
 def an_active_segment_keeps_its_replicas(before: Placed, now: Placed, is_refused: bool) -> bool:
-    """[REP-13] The command that would replace them is refused."""
+    """[REP-13] A command to replace an active segment's replicas is refused without effect."""
     return not before.is_active or (is_refused and now == before)
 
 
@@ -208,7 +214,10 @@ def an_active_segment_keeps_its_replicas(before: Placed, now: Placed, is_refused
 def a_cached_head_has_the_listed_replicas(
     before: Replicas, listed: Placed | None, now: Replicas
 ) -> bool:
-    """[REP-14] After a move, those that the view lists if it is active, and else its old ones."""
+    """[REP-14] After a move, a cached head has the replicas that the view lists for it.
+
+    If the view does not list the segment as active, the head keeps its old replicas.
+    """
     return now == (listed.replicas if listed is not None and listed.is_active else before)
 
 
@@ -217,7 +226,10 @@ def a_cached_head_has_the_listed_replicas(
 def a_move_names_what_its_sender_saw(
     sent: SetSegmentReplicas, seen: Placed, is_sealed_with_it: bool
 ) -> bool:
-    """[REP-15] The old set, and the number of moves or that it is meant for an active segment."""
+    """[REP-15] A move names the replica set and the number of moves that its sender saw.
+
+    A move that is meant for an active segment names `WHILE_ACTIVE` instead of that number.
+    """
     moves = WHILE_ACTIVE if seen.is_active != is_sealed_with_it else seen.moves
     return _expected_by(sent) == (seen.replicas, moves)
 
@@ -227,7 +239,7 @@ def a_move_names_what_its_sender_saw(
 def a_move_replaces_only_what_its_sender_saw(
     taken: SetSegmentReplicas, before: Placed, now: Placed
 ) -> bool:
-    """[REP-15] And each move that is taken is counted."""
+    """[REP-15] A move succeeds only on the placement that it expects, and raises the move count."""
     fitting = [before.moves, WHILE_ACTIVE] if before.is_active else [before.moves]
     is_as_seen = _expected_by(taken) in [(before.replicas, each) for each in fitting]
     return is_as_seen and now.moves == before.moves + 1
@@ -238,7 +250,7 @@ def a_move_replaces_only_what_its_sender_saw(
 def a_fenced_follower_closes_its_head(
     replicas: Replicas, fenced: Mapping[Broker, Offset], sealed_at: Offset | None
 ) -> bool:
-    """[REP-16] After a pass the primary is fenced too, and the seal is sent with its end."""
+    """[REP-16] If a follower is fenced, the coordinator fences the primary and seals at its end."""
     is_closed = sealed_at is not None and sealed_at == fenced.get(replicas[0])
     return is_closed or not fenced.keys() & replicas[1:]
 
@@ -252,7 +264,10 @@ def a_failover_goes_on_exactly_with_enough_fences(
     reached: frozenset[Broker],
     goes_on: bool,
 ) -> bool:
-    """[REP-17] It begins, and it seals, if it is needed and reaches n - q + 1 sound replicas."""
+    """[REP-17] A failover proceeds exactly if it is needed and reaches enough sound replicas.
+
+    With n replicas and a majority of q, it needs n - q + 1, both to begin and to seal.
+    """
     majority, alive = len(replicas) // 2 + 1, live.intersection(replicas)
     is_needed = replicas[0] not in live or len(alive) < majority or not damaged.isdisjoint(replicas)
     return goes_on == (is_needed and len(alive & reached - damaged) >= len(replicas) - majority + 1)
@@ -263,7 +278,7 @@ def a_failover_goes_on_exactly_with_enough_fences(
 def a_deleted_copy_stays_fenced_at_its_end(
     ended: Offset, fenced_at: Offset | None, start: Offset | None, records: int
 ) -> bool:
-    """[REP-18] What is left has no record, and starts at that end, so that a read below fails."""
+    """[REP-18] A deleted copy leaves an empty, fenced log at its end, so reads below it fail."""
     return (fenced_at, start, records) == (ended, ended, 0)
 
 
@@ -272,7 +287,7 @@ def a_deleted_copy_stays_fenced_at_its_end(
 def a_sweep_deletes_exactly_the_copies_without_a_listed_record(
     listed: Segment | None, is_unsure: bool, is_deleted: bool
 ) -> bool:
-    """[REP-19] Those of a segment that it knows to be unlisted, or sealed and empty."""
+    """[REP-19] A sweep deletes a copy exactly if its segment is surely unlisted or sealed empty."""
     is_orphan = listed is None or edge_of(listed) == listed.start_offset
     return is_deleted == (is_orphan and not is_unsure)
 
@@ -286,9 +301,10 @@ def a_sweep_deletes_exactly_the_copies_without_a_listed_record(
     lambda sealed, ends: any(each >= (edge_of(sealed) or 0) for each in ends.values()),
 )
 def every_majority_has_a_copy_up_to_a_seal(sealed: Segment, ends: Mapping[Broker, Offset]) -> bool:
-    """[REP-20] The replicas that are short of its edge are no majority.
+    """[REP-20] At most half of a sealed segment's replicas end below its edge.
 
-    If none has it, the seal was meant for another segment of that id, which other repairs prevent.
+    The exception is an edge that no copy reaches. That seal was meant for another segment of the
+    same id, which other repairs prevent.
     """
     edge, replicas = edge_of(sealed) or 0, sealed.replica_set
     short = sum(ends.get(each, sealed.start_offset) < edge for each in replicas)
@@ -300,7 +316,7 @@ def every_majority_has_a_copy_up_to_a_seal(sealed: Segment, ends: Mapping[Broker
 def an_unconfirmed_end_is_not_hidden_behind_an_empty_page(
     listing: Listing, segment_id: SegmentId, end: Offset, mark: Offset, is_refused: bool
 ) -> bool:
-    """[REP-21] The read fails exactly while that head is active, and is not served to that end."""
+    """[REP-21] An empty page is refused exactly while an active head's end is above the horizon."""
     head = entry_of(listing, segment_id)
     return is_refused == (
         head is not None and head.length is None and max(mark, head.start_offset) < end
@@ -312,28 +328,28 @@ def an_unconfirmed_end_is_not_hidden_behind_an_empty_page(
 def each_command_of_an_operator_makes_a_new_version(
     before: int, now: int, is_refused: bool
 ) -> bool:
-    """[REP-22] Unless it is refused; also if it changes nothing else."""
+    """[REP-22] An operator's command raises the topic's version exactly if it is not refused."""
     return now == before if is_refused else now > before
 
 
 @after("a step of a repair")
 @everywhere
 def no_command_lands_on_a_later_version(named: int, current: int, is_applied: bool) -> bool:
-    """[REP-22] However long it was under way."""
+    """[REP-22] An operator's command is applied only if it names the topic's current version."""
     return named == current or not is_applied
 
 
 @after("a step of a repair")
 @everywhere
 def no_order_deletes_the_copy_of_a_later_move(order: int, copy: int, is_obeyed: bool) -> bool:
-    """[REP-23] It deletes every other copy."""
+    """[REP-23] A broker obeys an order to delete a copy exactly if no later move made that copy."""
     return is_obeyed == (copy <= order)
 
 
 @after("a step of a repair")
 @everywhere
 def a_new_replica_knows_its_move(moves: int, copy: int) -> bool:
-    """[REP-23] Its copy is newer than the orders of all moves so far."""
+    """[REP-23] A new replica's copy has a higher move number than its segment's earlier moves."""
     return copy > moves
 
 
@@ -342,7 +358,7 @@ def a_new_replica_knows_its_move(moves: int, copy: int) -> bool:
 def no_old_head_takes_a_batch_once_its_name_is_used_again(
     replicas: Replicas, fenced: frozenset[Broker]
 ) -> bool:
-    """[REP-24] Its replicas that are still open are no majority."""
+    """[REP-24] When a topic's name is reused, no old head has a majority of unfenced replicas."""
     return 2 * len({*replicas} - fenced) <= len(replicas)
 
 

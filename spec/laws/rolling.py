@@ -22,21 +22,21 @@ from malachi_model.spec.vocabulary import Fencing, Millis, Roll, SegmentId, Stat
 @after("any change")
 @where("the copy was closed before", lambda before, _: before.is_fenced)
 def a_fenced_copy_never_changes(before: Copy, after: Copy) -> bool:
-    """[ROL-1] Once closed, nothing lands any more, and fencing again answers the same. (S3)"""
+    """[ROL-1] A fenced copy keeps exactly its records and the answer to its first fence. (S3)"""
     return not before.is_fenced or before == after
 
 
 @after("a closed log")
 @everywhere
 def a_fence_answers_where_the_log_ends(closing: Closing, after: Copy) -> bool:
-    """[ROL-43] The answer covers everything that was appended before the fence. (S3, S4)"""
+    """[ROL-43] A fence closes the log, and answers the offset after its last record. (S3, S4)"""
     return after.is_fenced and closing.end == after.end
 
 
 @after("a closed log")
 @where("the log was closed before", lambda before, _: before is not None and before.is_fenced)
 def a_fence_of_a_closed_log_answers_as_the_first(before: Copy | None, closing: Closing) -> bool:
-    """[ROL-1] The same end and the same bytes, whoever asks again. (S3)"""
+    """[ROL-1] A repeated fence answers the same end and byte size as the first one. (S3)"""
     if before is None or before.answered is None:
         return True
     return before.answered == (closing.end, closing.byte_size)
@@ -49,7 +49,7 @@ def a_fence_of_a_closed_log_answers_as_the_first(before: Copy | None, closing: C
 def a_sealed_length_is_what_closing_answered(
     listing: Listing, segment_id: SegmentId, stored: Iterable[Copy] | None
 ) -> bool:
-    """[ROL-3] A recorded length comes from a fence and from nobody's counter. (S4)"""
+    """[ROL-3] The edge of a sealed segment is the end of one of its fenced copies. (S4)"""
     segment = entry_of(listing, segment_id)
     if segment is None or segment.state is State.ACTIVE:
         return True
@@ -68,7 +68,7 @@ def a_sealed_length_is_what_closing_answered(
 def a_recorded_seal_sets_the_counter_to_the_edge(
     before: Seen, closing: Closing, after: Seen
 ) -> bool:
-    """[ROL-6] Set and not raised: the next segment begins exactly at the edge. (S9)"""
+    """[ROL-6] Recording a seal sets the counter to the edge, even if that lowers it. (S9)"""
     segment = entry_of(after.listing, closing.segment_id)
     if segment is None or segment.state is State.ACTIVE or calls_sealed(before, closing):
         return True
@@ -84,9 +84,9 @@ def a_recorded_seal_sets_the_counter_to_the_edge(
 def a_seal_behind_a_later_head_lowers_no_counter(
     before: Seen, closing: Closing, after: Seen
 ) -> bool:
-    """[ROL-6] What the later segment holds stays below the counter. (S9, S33)
+    """[ROL-6] Sealing a segment older than the cached head never lowers the counter. (S9, S33)
 
-    Tempting and false: a seal sets the counter to its own end, whatever came behind it.
+    Tempting and false: a seal sets the counter to its own edge, even if later segments exist.
     """
     if before.head is None or before.head.id <= closing.segment_id:
         return True
@@ -103,7 +103,7 @@ def a_seal_behind_a_later_head_lowers_no_counter(
 def a_conflict_takes_the_length_on_record(
     recorded: Listing, closing: Closing, before: Seen, after: Seen
 ) -> bool:
-    """[ROL-8] Who comes second takes the winner's length and is done. (S6)"""
+    """[ROL-8] A frontend whose seal comes second continues at the edge of the first seal. (S6)"""
     segment = entry_of(recorded, closing.segment_id)
     if segment is None or segment.state is State.ACTIVE or calls_sealed(before, closing):
         return True
@@ -122,9 +122,9 @@ def a_seal_without_an_answer_changes_nothing(before: Seen, after: Seen) -> bool:
 def an_answer_is_recorded_unless_the_view_says_sealed(
     before: Seen, closing: Closing, recorded: Listing | None
 ) -> bool:
-    """[ROL-25] Owed or not, seen or not: a closed store must not stay listed as active. (S29)
+    """[ROL-25] A fence's answer leads to a seal, unless the view already lists one. (S29)
 
-    `recorded` is what the control plane lists afterwards, none where it was told nothing.
+    `recorded` is what the control plane lists afterwards, or None if it got no command.
     """
     if calls_sealed(before, closing):
         return True
@@ -137,7 +137,10 @@ def an_answer_is_recorded_unless_the_view_says_sealed(
 @after("an answered fence")
 @where("the view says sealed", lambda before, closing, _: calls_sealed(before, closing))
 def an_answer_for_a_sealed_segment_only_clears(before: Seen, closing: Closing, after: Seen) -> bool:
-    """[ROL-26] Its length is not this answer's to say: neither head nor counter moves. (S29)"""
+    """[ROL-26] If the view lists the seal, a fence's answer moves no head or counter. (S29)
+
+    It only clears the segment's owed roll and awaited fence.
+    """
     return not calls_sealed(before, closing) or after == cleared(before, closing.segment_id)
 
 
@@ -147,7 +150,10 @@ def an_answer_for_a_sealed_segment_only_clears(before: Seen, closing: Closing, a
     lambda before, heard, _: is_refusal(heard) and names(before, heard.segment_id),
 )
 def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-29] The retry begins where the segment closed, below burned offsets too. (S9)"""
+    """[ROL-29] A `sealed` refusal drops the cached head and the owed roll of its segment. (S9)
+
+    If it drops either, it sets the counter to the end that it names, unless a later head is cached.
+    """
     match heard.reply:
         case Sealed(end_offset) if names(before, heard.segment_id):
             is_late = before.head is not None and before.head.id > heard.segment_id
@@ -163,7 +169,7 @@ def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, a
     lambda before, heard, _: is_refusal(heard) and not names(before, heard.segment_id),
 )
 def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-7] A refusal of an older segment does not close the one that is open now. (S10)"""
+    """[ROL-7] A `sealed` refusal is ignored unless it is for the cached head or owed roll. (S10)"""
     match heard.reply:
         case Sealed():
             return names(before, heard.segment_id) or before == after
@@ -177,11 +183,10 @@ def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, af
     lambda before, heard, _: is_refusal(heard) and has_another(before, heard.segment_id),
 )
 def a_refusal_drops_only_what_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-30] A head stays open, and a roll owed, where it is another segment's. (S10)
+    """[ROL-30] A `sealed` refusal keeps a cached head or an owed roll of another segment. (S10)
 
-    In no world is the owed roll's segment refused while another head is cached: who sent to a
-    segment caches it until it is closed, and then no roll of it is asked for. A test of the
-    chapter shows that case.
+    No scope has a refusal for the owed roll's segment while another head is cached: a frontend
+    caches a segment until it is closed, and then asks for no roll of it. A test covers that case.
     """
     if not isinstance(heard.reply, Sealed):
         return True
@@ -194,14 +199,14 @@ def a_refusal_drops_only_what_it_names(before: Seen, heard: Heard, after: Seen) 
 @after("an answer")
 @everywhere
 def a_refusal_leaves_what_is_awaited(before: Seen, after: Seen) -> bool:
-    """[ROL-20] The fence was taken, and its own answer is still to come. (S26)"""
+    """[ROL-20] The reply to a batch does not change which fence the frontend awaits. (S26)"""
     return after.awaited == before.awaited
 
 
 @after("a sent fence", "a failed fence", "a passed window", "a settled fence", "a request to roll")
 @everywhere
 def a_step_without_a_cause_moves_no_counter(before: Seen, after: Seen) -> bool:
-    """[ROL-44] No fence, no request for a roll and no wait says where a range ends. (S9)"""
+    """[ROL-44] Requesting a roll, or sending or giving up a fence, moves no counter. (S9)"""
     return before.counter == after.counter
 
 
@@ -211,7 +216,7 @@ def a_step_without_a_cause_moves_no_counter(before: Seen, after: Seen) -> bool:
     lambda before, after: before.head is None or edge_shown(after.listing, before.head.id) is None,
 )
 def a_refresh_moves_the_counter_only_behind_a_sealed_head(before: Seen, after: Seen) -> bool:
-    """[ROL-44] A read alone says nothing of where this frontend's range ends. (S9)"""
+    """[ROL-44] A refresh moves the counter only if it shows where the cached head ended. (S9)"""
     is_caused = before.head is not None and edge_shown(after.listing, before.head.id) is not None
     return is_caused or before.counter == after.counter
 
@@ -221,7 +226,7 @@ def a_refresh_moves_the_counter_only_behind_a_sealed_head(before: Seen, after: S
 def a_fence_is_sent_at_once_and_again_only_past_the_window(
     before: Seen, now: Millis, retry_after: Millis
 ) -> bool:
-    """[ROL-17] A fence in flight is not followed by another for each produce. (S25)"""
+    """[ROL-17] A fence is sent only for an owed roll, and again only after `retry_after`. (S25)"""
     return before.owed is not None and is_due(before.owed.fence_sent_at, now, retry_after)
 
 
@@ -241,7 +246,7 @@ def a_sent_fence_is_marked(after: Seen, now: Millis) -> bool:
 def an_owed_roll_is_due_again_past_its_window(
     seen: Seen, due: bool, now: Millis, retry_after: Millis
 ) -> bool:
-    """[ROL-17] A fence that got no answer is sent again. (S25, P7)"""
+    """[ROL-17] An owed roll's fence is due at once, and `retry_after` after each send. (S25, P7)"""
     return due == (seen.owed is not None and is_due(seen.owed.fence_sent_at, now, retry_after))
 
 
@@ -252,7 +257,7 @@ def an_owed_roll_is_due_again_past_its_window(
 def a_fence_is_awaited_only_inside_its_window(
     seen: Seen, is_awaited: bool, now: Millis, window: Millis
 ) -> bool:
-    """[ROL-19] A refused produce is not held longer for an answer that was lost. (S26, P4)"""
+    """[ROL-19] An unanswered fence is awaited exactly until its window has passed. (S26, P4)"""
     is_open = seen.awaited is not None and not is_due(seen.awaited.sent_at, now, window)
     return is_awaited == is_open
 
@@ -262,7 +267,7 @@ def a_fence_is_awaited_only_inside_its_window(
 def a_failed_fence_stays_owed_and_is_awaited_no_longer(
     before: Seen, segment_id: SegmentId, after: Seen
 ) -> bool:
-    """[ROL-22] Nothing is awaited of a fence that failed, and the roll is sent again. (S26)"""
+    """[ROL-22] When a fence fails, the frontend stops awaiting it but still owes the roll. (S26)"""
     is_awaited = before.awaited is not None and before.awaited.segment_id == segment_id
     return after == (replace(before, awaited=None) if is_awaited else before)
 
@@ -270,7 +275,7 @@ def a_failed_fence_stays_owed_and_is_awaited_no_longer(
 @after("a plan")
 @everywhere
 def a_range_stays_writable_while_it_owes_a_roll(before: Seen, after: Seen) -> bool:
-    """[ROL-12] A roll is a request: the plan that fills a segment leaves it open. (S28)"""
+    """[ROL-12] A plan keeps the cached head or opens one, even if it fills the segment. (S28)"""
     return after.head is not None and (before.head is None or after.head.id == before.head.id)
 
 
@@ -284,7 +289,7 @@ def an_owed_roll_is_kept(before: Seen, after: Seen) -> bool:
 @after("a request to roll")
 @everywhere
 def a_requested_roll_is_owed(after: Seen) -> bool:
-    """[ROL-15] Also by a frontend that never cached the segment. (S28)"""
+    """[ROL-15] A frontend owes a roll on request, even if it never cached the segment. (S28)"""
     return after.owed is not None
 
 
@@ -310,7 +315,7 @@ def the_sequence_passes_a_sealed_segment(closing: Closing, after: Seen) -> bool:
 @after("a search for a head")
 @where("a head with replicas is listed", lambda seen, _: bool(heads_in(seen.listing)))
 def the_head_to_fence_is_the_listed_one(seen: Seen, roll: Roll | None) -> bool:
-    """[ROL-23] Whoever wrote to it, and whatever the frontend that retires it caches. (S13)"""
+    """[ROL-23] A split or a merge fences the head in the view, whichever head is cached. (S13)"""
     heads = heads_in(seen.listing)
     return not heads or (roll is not None and roll.segment_id == heads[0])
 
@@ -326,7 +331,7 @@ def is_refusal(heard: Heard) -> bool:
 
 
 def heads_in(listing: Listing) -> list[SegmentId]:
-    """The active segments that are kept somewhere."""
+    """Return the ids of the active segments that have at least one replica."""
     return [
         segment_id
         for segment_id, segment in listing
@@ -350,7 +355,7 @@ def has_another(seen: Seen, segment_id: SegmentId) -> bool:
 
 
 def cleared(seen: Seen, segment_id: SegmentId) -> Seen:
-    """The same, with nothing owed to the segment and nothing awaited of it."""
+    """Return a frontend's state without the owed roll and the awaited fence of this segment."""
     owed, awaited = seen.owed, seen.awaited
     return replace(
         seen,
@@ -360,5 +365,5 @@ def cleared(seen: Seen, segment_id: SegmentId) -> Seen:
 
 
 def is_due(sent_at: Millis | None, now: Millis, retry_after: Millis) -> bool:
-    """Whether a mark is missing or its window has passed."""
+    """Whether a fence was never sent, or was sent at least `retry_after` ago."""
     return sent_at is None or now - sent_at >= retry_after

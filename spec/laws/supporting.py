@@ -1,8 +1,8 @@
-"""What the other laws rest on: laws that hold in every state and that nobody asks for alone.
+"""Supporting invariants, which make the invariants of the chapters inductive.
 
-A law that holds in every reachable state need not be kept by every step from every state in
-which it holds. With these beside them the laws of the chapters are: whatever state fulfils them
-all, one step leads to one that fulfils them all, whatever its integers are.
+An invariant can hold in every reachable state, and still be broken by a step from an unreachable
+state that satisfies it. These invariants exclude such states: from any state that satisfies them
+and those of the chapters, every step leads to another such state, whatever its integers are.
 """
 
 from malachi_model.spec.laws.ranges import (
@@ -14,7 +14,7 @@ from malachi_model.spec.vocabulary import ByteSize, Dispatch, Offset, Segment, S
 
 
 def segments_are_numbered_without_a_gap(listing: Listing) -> bool:
-    """[PRD-10] A range whose segments do not expire lists the first one and each next one."""
+    """[PRD-10] The segments of a range are numbered 0, 1, 2 and so on, as long as none expires."""
     return all(segment_id.seq == place for place, (segment_id, _) in enumerate(listing))
 
 
@@ -28,7 +28,7 @@ def no_segment_ends_before_it_begins(listing: Listing) -> bool:
 
 
 def a_listing_only_grows(before: Listing, after: Listing) -> bool:
-    """[RNG-19] A step opens a segment behind all others or closes the open one."""
+    """[RNG-19] A step changes a listing only by sealing, or by appending one active segment."""
     if len(after) not in {len(before), len(before) + 1}:
         return False
     return all(
@@ -38,7 +38,10 @@ def a_listing_only_grows(before: Listing, after: Listing) -> bool:
 
 
 def a_frontend_names_segments_where_they_begin(seen: Seen, listing: Listing) -> bool:
-    """[PRD-15] Its head, its roll and its fence are of listed segments, at their starts."""
+    """[PRD-15] A frontend's head, owed roll and awaited fence all name listed segments.
+
+    The head and the roll also have the listed start offset.
+    """
     head, owed, awaited = seen.head, seen.owed, seen.awaited
     return (
         (head is None or begins_at(listing, head.id, head.start_offset))
@@ -53,21 +56,21 @@ def a_frontend_skips_no_sequence(seen: Seen, listing: Listing) -> bool:
 
 
 def nobody_counts_before_the_first_segment(seen: Seen, listing: Listing) -> bool:
-    """[ROL-44] While a range lists no segment, its counter stands at 0 with everyone."""
+    """[ROL-44] While a range lists no segment, each frontend's next offset in it is 0."""
     return len(listing) > 0 or seen.next_offset == 0
 
 
 def a_view_lists_what_the_control_plane_does(seen: Seen, listing: Listing) -> bool:
-    """[RNG-42] A view may be old: then what it calls open may have been closed, and no more.
+    """[RNG-42] A view differs from the control plane only by missing later seals and segments.
 
-    So it is where no journal is replayed; with one, a command that was refused or came second
-    leaves in a view what the control plane never said.
+    This holds only if no journal is replayed. The replay of a command that was refused or came
+    second can put into a view what the control plane never listed.
     """
     return is_of(seen.listing, listing)
 
 
 def a_view_is_a_listing_of_its_time(view: Listing) -> bool:
-    """[RNG-42] A view was the control plane's own once, so that it keeps the laws of a listing."""
+    """[RNG-42] A view is an earlier listing of the control plane, so it has the same invariants."""
     return (
         segments_are_numbered_without_a_gap(view)
         and no_segment_ends_before_it_begins(view)
@@ -86,26 +89,26 @@ def a_message_names_its_segment_where_it_begins(
 def a_copy_begins_where_its_segment_is_listed(
     segment_id: SegmentId, stored: Stored | None, listing: Listing
 ) -> bool:
-    """[ROL-31] Nobody writes to a segment that is not listed, nor from another start."""
+    """[ROL-31] Each stored copy belongs to a listed segment, and begins at that segment's start."""
     return stored is None or all(begins_at(listing, segment_id, copy.start) for copy in stored)
 
 
 def a_latch_names_the_end_of_its_log(copy: Copy) -> bool:
-    """[ROL-1] Nothing lands behind the latch, so that the end that was answered is the end."""
+    """[ROL-1] A fenced copy still ends at the offset that its first fence answered."""
     return copy.answered is None or copy.answered[0] == copy.end
 
 
 def an_answered_fence_tells_the_latch_of_its_primary(
     closing: Closing, stored: Stored | None
 ) -> bool:
-    """[ROL-43] The answer under way is what the primary would answer again."""
+    """[ROL-43] A fence's answer in flight has the end and the byte size of the primary's latch."""
     return stored is not None and stored.primary.answered == (closing.end, closing.byte_size)
 
 
 def an_answered_batch_lies_in_every_copy_that_counts(
     batch: Acknowledged, stored: Stored | None
 ) -> bool:
-    """[ROL-32] What was answered stands at the primary and at a majority, as far as its last."""
+    """[ROL-32] The primary and a majority hold every offset of a batch that has succeeded."""
     return (
         stored is not None
         and stored.primary.start <= batch.first <= batch.last
@@ -115,7 +118,7 @@ def an_answered_batch_lies_in_every_copy_that_counts(
 
 
 def a_refusal_names_the_end_of_its_primary(end: Offset, stored: Stored | None) -> bool:
-    """[ROL-2] The refusal under way names where the log was closed."""
+    """[ROL-2] A `sealed` refusal in flight names the end at which the primary was fenced."""
     return (
         stored is not None
         and stored.primary.answered is not None
@@ -133,12 +136,12 @@ def a_plan_tallies_what_it_sends(before: Seen, batch: ByteSize, after: Seen) -> 
 
 
 def a_full_head_owes_a_roll(limit: ByteSize, after: Seen) -> bool:
-    """[ROL-11] A tally that has reached the limit leaves a roll owed."""
+    """[ROL-11] A frontend owes a roll once the tally of its head has reached the limit."""
     return after.head is None or after.head.bytes < limit or after.owed is not None
 
 
 def a_batch_is_planned_below_the_counter(dispatch: Dispatch, after: Seen) -> bool:
-    """[PRD-15] Its offsets are the last ones that the plan reserved, one for each record."""
+    """[PRD-15] A planned batch has one offset for each record, and ends just below the counter."""
     return (
         dispatch.last == dispatch.first + dispatch.count - 1 and after.counter == dispatch.last + 1
     )
@@ -166,7 +169,7 @@ def begins_at(listing: Listing, segment_id: SegmentId, start: Offset) -> bool:
 
 
 def is_of(view: Listing, listing: Listing) -> bool:
-    """Whether each entry of a view is listed, or was until it was closed."""
+    """Whether a view is a prefix of a listing, apart from segments that were sealed since."""
     return len(view) <= len(listing) and all(
         old[0] == new[0] and (old[1] == new[1] or is_closed_from(old[1], new[1]))
         for old, new in zip(view, listing, strict=False)
@@ -174,7 +177,7 @@ def is_of(view: Listing, listing: Listing) -> bool:
 
 
 def is_closed_from(old: Segment, new: Segment) -> bool:
-    """Whether a listed segment is another that was closed since."""
+    """Whether `old` is active, and `new` is sealed and has the same start."""
     return (
         old.state is State.ACTIVE
         and new.state is State.SEALED
