@@ -318,7 +318,7 @@ BEFORE = b"before"
 
 Only the one record that the proof examines has its real value.
 """
-ENDS_OF_A_TURN = ("_delivered", "_next_source")
+ENDS_OF_A_TURN = ("_add_records", "_next_source")
 """The functions that `read_consume` calls at the end of each loop iteration but the last.
 
 The proof patches them to stop the loop after one iteration.

@@ -243,7 +243,7 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
 @pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize(
     "defect",
-    [*DEFECTS[:2], *DEFECTS[3:-3:3], BY_FUNCTION["coordinating._too_much"]],
+    [*DEFECTS[:2], *DEFECTS[3:-3:3], BY_FUNCTION["coordinating._over_size"]],
     ids=lambda each: each["function"],
 )
 def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):

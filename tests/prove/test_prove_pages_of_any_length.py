@@ -123,13 +123,13 @@ CHANGES: dict[str, tuple[Change, int, str, Mapping[str, int]]] = {
         "a_turn_stays_in_its_source_or_begins_the_next",
         ANCESTOR | {"it is looked at": 0},
     ),
-    "_delivered forgets": (
+    "_add_records forgets": (
         forgetting_what_came,
         0,
         DELIVERED,
         ITSELF | {"the page has begun": 1},
     ),
-    "_delivered stays": (standing_still, 0, DELIVERED, ITSELF | {"the page has begun": 0}),
+    "_add_records stays": (standing_still, 0, DELIVERED, ITSELF | {"the page has begun": 0}),
 }
 """What a function of a turn does instead, where it is given the page so far, and what falls."""
 
