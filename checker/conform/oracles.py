@@ -139,9 +139,9 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def begin_run(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Begin a run with these brokers, and return what predicts it with the adapter's hashes.
+        """Begin a run; return its oracles, an unopened frontend, and the predictor of its calls.
 
-        That is the cache of its answers, an unopened frontend, and the function to predict a call.
+        They use the adapter's hashes only if the adapter declares oracles.
         """
         if not self._is_asked:
             return Oracles(universe), BLANK, ways.predict

@@ -349,5 +349,6 @@ def stream_name(page: ReadPage) -> str:
 def ordinal_word(copy: RecordCopy) -> str:
     """Return which copy of its record this is: `second` for index 1, `third`, `4th` and so on."""
     nth = copy.number + 1
-    suffix = "th" if nth // 10 % 10 == 1 else {1: "st", 2: "nd", 3: "rd"}.get(nth % 10, "th")
+    suffixes = {1: "st", 2: "nd", 3: "rd"}  # codespell:ignore nd
+    suffix = "th" if nth // 10 % 10 == 1 else suffixes.get(nth % 10, "th")
     return {2: "second", 3: "third"}.get(nth, f"{nth}{suffix}")
