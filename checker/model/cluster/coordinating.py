@@ -95,12 +95,15 @@ def all_come_back(cluster: Cluster) -> None:
 
 
 def _damage_lines(now: Situation) -> Lines:
-    """Yield a line to damage each live broker's copies, if every segment keeps a sound majority."""
+    """Yield a line to damage each live broker's copies, if every segment keeps a sound majority.
+
+    Unlisted copies count too, since a move that is under way may list one.
+    """
     for broker in now.live if now.disks else ():
         on_disks = {(it, broker) for it in now.disks if broker in now.copies(it)}
         damaged = now.around.damaged | on_disks
         if all(
-            2 * sum((each, it) in damaged for it in one.replica_set) < len(one.replica_set)
+            2 * sum(each == it for it, _ in damaged) < len(one.replica_set)
             for each, one in (*now.sealed, *now.heads)
         ):
             yield f"the copies at {broker} are damaged"

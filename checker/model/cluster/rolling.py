@@ -253,10 +253,14 @@ def jump(cluster: Cluster, by: str) -> None:
 
 
 def _settle_lines(now: Situation) -> Lines:
-    """Yield the line `things settle at once`, if no message is under way and no fault lasts."""
+    """Yield the line `things settle at once`, if no message is under way and no fault lasts.
+
+    A fence without its seal lasts until a pass of the coordinator, which only the audit adds.
+    """
     around = now.around
     lasting = around.down, around.isolated, around.damaged, around.skews, now.listed.migrating
-    if now.is_idle and not any(lasting):
+    fences = (log.fenced for each, _ in now.heads for log in now.copies(each).values())
+    if now.is_idle and not any(lasting) and not any(fences):
         yield "things settle at once"
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from bench.random_runs import runs_without
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
@@ -276,11 +277,40 @@ def test_a_record_beyond_one_fenced_follower_is_still_of_the_same_segment():
     """The primary is mute, and f1 has its end from an older acknowledgement (RFR-23)."""
     steps = (
         *("1: f1 produces a1", "1: goes on", "1: goes on", "1: goes on"),
-        "2: f2 fails over from b1 at once, but the fence does not reach b3",
-        "3: f2 produces c0 at once",
-        "4: b1 stops and f1 fails over at once, but the fence does not reach b3",
-        "1: goes on",
-        "5: the consumer reads through f1 at once",
+        *("2: f2 produces c0 at once", "3: the consumer reads through f2 at once"),
+        "4: f2 fails over from b1 at once, but the fence does not reach b3",
+        "5: f2 produces d0 at once",
+        "6: b1 stops and f1 fails over at once, but the fence does not reach b3",
+        *("1: goes on", "7: the consumer reads through f1 at once"),
     )
 
     assert searched(steps, brokers=3, replicas=3).verdict == "holds"
+
+
+def played(*lines, **settings):
+    player = Protocol(ALL).new_player(1, Script(messages="apart", **settings))
+    for number, line in enumerate(lines, 1):
+        player.play(parse_step(f"{number}: {line}"))
+    return player
+
+
+def test_only_the_coordinator_settles_a_fence_without_its_seal():
+    lines = ("f1 produces a0 at once", "f1 rolls at once, but the fence gets no answer")
+    lines += ("f1 produces c0 at once",)
+    sealed = played(*lines, "f1 looks for orphaned fences at once")
+
+    assert not [*ACTS["settle"].offers(played(*lines).situation())]
+    assert [*ACTS["settle"].offers(sealed.situation())]
+    assert searched(f"{at}: {it}" for at, it in enumerate(lines, 1)).verdict == "holds"
+
+
+@pytest.mark.parametrize(("replicas", "may_damage"), [(1, False), (3, True)])
+def test_damage_spares_a_majority_of_the_replicas_that_a_late_move_lists(replicas, may_damage):
+    move = "f1 replaces b1 by b4 in r0.s0 at once, but set_segment_replicas is late"
+    player = played(
+        "f1 produces a0 at once", "f1 rolls at once", move, brokers=4, replicas=replicas
+    )
+
+    offered = [*ACTS["damage"].offers(player.situation())]
+
+    assert ("the copies at b4 are damaged" in offered) == may_damage
