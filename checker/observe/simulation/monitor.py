@@ -16,7 +16,7 @@ from malachi_model.spec.premises import clause_cited, in_words
 def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
     """Check the invariants on a run's events, and add the first violation to `run.harm`.
 
-    A run that already has a mismatch, or harm that is not isolated, is skipped. So is a run with
+    A run that already has a mismatch, or an entry in `run.harm`, is skipped. So is a run with
     repairs, because these invariants describe the rules without repairs.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):

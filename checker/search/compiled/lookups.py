@@ -207,7 +207,7 @@ class Evaluator(Protocol):
     """The interface through which Python computes the results that the compiled cache lacks."""
 
     def evaluate(self, who: int, words: Words) -> Records:
-        """Return the outcomes of the step or predicate number `who` for the key `words`."""
+        """Return the outcomes of step `who`; a met guard or goal or broken invariant has one."""
 
     def finish_batch(self) -> bool:
         """End a batch of evaluations, and return whether all value ids still fit the bit layout."""

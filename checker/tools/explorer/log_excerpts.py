@@ -156,7 +156,7 @@ class Frames:
         self.numbers: dict[EventPlace, int] = {}
 
     def draw_frames(self, events: Iterable[LogEvent]) -> None:
-        """Read and draw events until all wanted positions in the log have been reached."""
+        """Read the log up to its last pinned event, and draw those and the events near them."""
         due, waiting = set(self._pinned), deque[LogEvent]()
         for event in filter(self._is_relevant, events):
             waiting.append(event)

@@ -129,7 +129,7 @@ def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ..
     Outdated entries of `breaking.toml` count as gaps too.
     """
     return (
-        *(hole for row in table for hole in row.missing_links()),
+        *(gap for row in table for gap in row.missing_links()),
         *undefined_clauses(cited_anywhere(root), {row.clause.id for row in table}),
         *unmentioned_names(tuple(row.clause for row in table)),
         *stale_entries(root),
@@ -311,39 +311,39 @@ def row_cells(row: ClauseRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
     )
 
 
-def as_text(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the table for a terminal: each clause with its links, then the gaps (`holes`)."""
+def as_text(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
+    """Format the table for a terminal: each clause with its links, then the gaps."""
     lines: list[str] = []
     for row in table:
         title, *columns = row_cells(row)
         lines.append(title)
         for name, found in zip(HEAD[1:], columns, strict=True):
             lines += [f"  {name:<10}{each}" for each in found] or [f"  {name:<10}-"]
-    return "\n".join([*lines, "", *holes, summary_line(table, holes)])
+    return "\n".join([*lines, "", *gaps, summary_line(table, gaps)])
 
 
-def summary_line(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
+def summary_line(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     """Return the table's last line, which counts clauses, those shown to break, and gaps."""
     defects = sum(bool(row.defects) for row in table)
-    word = "hole" if len(holes) == 1 else "holes"
+    word = "hole" if len(gaps) == 1 else "holes"
     return (
         f"{counted(len(table), 'clause')}, {defects} broken by named defects, "
-        f"{sum(row.mutant is not None for row in table)} by mutants; {len(holes)} {word}"
+        f"{sum(row.mutant is not None for row in table)} by mutants; {len(gaps)} {word}"
     )
 
 
-def as_markdown(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the traceability table as Markdown, followed by its missing links (`holes`)."""
+def as_markdown(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
+    """Format the traceability table as Markdown, followed by its missing links."""
     lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
     for row in table:
         title, *columns = row_cells(row)
         shown = ["<br>".join(f"`{each}`" for each in found) or "-" for found in columns]
         lines.append(f"| {' | '.join([title, *shown])} |")
-    return "\n".join([*lines, "", *(f"- {hole}" for hole in holes), summary_line(table, holes)])
+    return "\n".join([*lines, "", *(f"- {gap}" for gap in gaps), summary_line(table, gaps)])
 
 
-def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the traceability table and its missing links (`holes`) as a standalone HTML page."""
+def as_html(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
+    """Format the traceability table and its missing links as a standalone HTML page."""
     head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
     body = []
     for row in table:
@@ -351,12 +351,12 @@ def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
         shown = ["<br>".join(map(escape, found)) or "-" for found in columns]
         data = "".join(f"<td>{each}</td>" for each in shown)
         body.append(f'<tr id="{row.clause.id}"><th scope="row">{escape(title)}</th>{data}</tr>')
-    listed = "".join(f"<li>{escape(hole)}</li>" for hole in holes)
+    listed = "".join(f"<li>{escape(gap)}</li>" for gap in gaps)
     return "\n".join(
         [
             '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Traceability</title>',
             f"<style>{STYLE}</style>",
-            f"<p>{escape(summary_line(table, holes))}</p><ul>{listed}</ul>",
+            f"<p>{escape(summary_line(table, gaps))}</p><ul>{listed}</ul>",
             f"<table><thead><tr>{head}</tr></thead><tbody>",
             *body,
             "</tbody></table></html>",
@@ -364,8 +364,8 @@ def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
     )
 
 
-def as_json(table: Sequence[ClauseRow], holes: Sequence[str]) -> dict[str, object]:
-    """Return the traceability table and its missing links (`holes`) as a JSON object."""
+def as_json(table: Sequence[ClauseRow], gaps: Sequence[str]) -> dict[str, object]:
+    """Return the traceability table and its missing links as a JSON object."""
     return {
         "clauses": [
             {
@@ -385,7 +385,7 @@ def as_json(table: Sequence[ClauseRow], holes: Sequence[str]) -> dict[str, objec
             }
             for row in table
         ],
-        "holes": list(holes),
+        "holes": list(gaps),
     }
 
 
