@@ -326,10 +326,10 @@ def an_unconfirmed_end_is_not_hidden_behind_an_empty_page(
 @after("a step of a repair")
 @everywhere
 def each_command_of_an_operator_makes_a_new_version(
-    before: int, now: int, is_refused: bool
+    before: int, now: int, is_invalid: bool
 ) -> bool:
-    """[REP-22] An operator's command raises the topic's version exactly if it is not refused."""
-    return now == before if is_refused else now > before
+    """[REP-22] A command raises the topic's version exactly if it succeeds or meets a migration."""
+    return now == before if is_invalid else now > before
 
 
 @after("a step of a repair")

@@ -39,7 +39,7 @@ from malachi_model.spec import commands
 from malachi_model.spec.laws import repairs as laws
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, clause_cited, premise_of
-from malachi_model.spec.replies import Created, Ok, Records, Refusal
+from malachi_model.spec.replies import Created, Migrating, Ok, Records, Refusal
 from malachi_model.spec.truth import Listing
 from malachi_model.spec.vocabulary import (
     DONE,
@@ -455,7 +455,7 @@ def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
 
 @monitor_for(laws.each_command_of_an_operator_makes_a_new_version)
 def _topic_version_cases(it: VersionCounted, _: Cluster) -> Cases:
-    yield it.before, it.after, isinstance(it.reply, Refusal)
+    yield it.before, it.after, isinstance(it.reply, Refusal) and it.reply != Migrating()
 
 
 @monitor_for(laws.no_command_lands_on_a_later_version)

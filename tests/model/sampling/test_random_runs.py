@@ -29,6 +29,7 @@ from malachi_model.checker.model.scopes.naming import (
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import controlplane
+from malachi_model.reference.vnodes import merged
 
 ALL = frozenset(REPAIRS)
 
@@ -314,3 +315,31 @@ def test_damage_spares_a_majority_of_the_replicas_that_a_late_move_lists(replica
     offered = [*ACTS["damage"].offers(player.situation())]
 
     assert ("the copies at b4 are damaged" in offered) == may_damage
+
+
+def duplicated_during_a_migration(line):
+    steps = ("1: t is held by its vnode", f"2: f1 {line} is duplicated")
+    return (*steps, "3: t is released by its vnode", "2: goes on")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "seals t at once, but seal_topic",
+        "deletes t at once, but delete_topic",
+        "binds t to anywhere at once, but bind_topic_policy",
+    ],
+)
+def test_a_command_that_a_migration_refused_never_takes_effect(line):
+    """[REP-22]"""
+    steps = duplicated_during_a_migration(line)
+    with_it, without = (
+        Protocol(it).new_player(1, Script()) for it in (ALL, ALL - {"topic-versions"})
+    )
+    before = merged(with_it.control).topics
+    for step in map(parse_step, steps):
+        with_it.play(step)
+        without.play(step)
+
+    assert merged(with_it.control).topics == before != merged(without.control).topics
+    assert searched(steps).verdict == searched(steps, ALL - {"topic-versions"}).verdict == "holds"
