@@ -174,6 +174,8 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
     )
     settings = {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()}
     _report_setting(cluster, reply, settings)
+    if _is_definite_refusal(reply) and cluster.has_failed:  # its duplicate is a commit of its own
+        cluster.report(facts.Set(tuple(settings.items()), is_confirmed=False))
     if isinstance(reply, Ok) and (active := ranges.active_range_ids(cluster.front, topic)):
         shown = rules.committed_offsets(cluster.front, group, topic)
         cluster.report(facts.Pruned(frozenset(shown).difference(active)))

@@ -343,3 +343,9 @@ def test_a_command_that_a_migration_refused_never_takes_effect(line):
 
     assert merged(with_it.control).topics == before != merged(without.control).topics
     assert searched(steps).verdict == searched(steps, ALL - {"topic-versions"}).verdict == "holds"
+
+
+def test_the_duplicate_of_a_refused_commit_is_a_commit_without_an_answer():
+    steps = duplicated_during_a_migration("commits r0 at 0.1 for g at once, but commit_offset")
+
+    assert searched(steps).verdict == "holds"
