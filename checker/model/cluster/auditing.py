@@ -112,7 +112,8 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     first, last = names[0], names[-1]
     topics = sorted({TOPIC, *now.topics})
     creation = [] if TOPIC in now.topics else [f"{first} creates t"]
-    wipes = [it for each, it in now.wipes.items() if creation and each.range_id.topic == TOPIC]
+    unwiped = now.callers.wipes.items() if creation else ()
+    wipes = [it for each, it in unwiped if each.range_id.topic == TOPIC]
     service = Service(now.setup, now.control, now.around, wipes)
     keys = {it: [_key_in(now, one) for at, one in now.active if at.topic == it] for it in topics}
     if creation:
@@ -128,7 +129,8 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     yield from service.lines_before_reads()
     yield from (*creation, "things settle", "service is due") if wipes else ()
     yield from (*now.by_each_frontend(reads), *goes_on)
-    yield from service.lines_before_writes()
+    if not now.callers.held:  # a waiting produce may open a segment on the brokers that returned
+        yield from service.lines_before_writes()
     for number, name in enumerate(names):
         letter = "xyz"[number % 3] + "w" * (number // 3)
         yield from [f"{name} refreshes"] if name != first else ()

@@ -120,8 +120,8 @@ class OrderedSpace(OpenSpace):
     def _audit_for_state(self, node: Node) -> Audit:
         seen: Sequence[Any] = self.stepper.decode_state(node)[-4:]
         control, disks, around, callers = seen
-        setup, wipes = self.stepper.setup, callers.wipes
-        now = Situation(setup, control, disks, around, Used(()), is_random_run=True, wipes=wipes)
+        setup, used = self.stepper.setup, Used(())
+        now = Situation(setup, control, disks, around, used, is_random_run=True, callers=callers)
         return self._audit_from_lines(tuple(audit_lines(now)))
 
 

@@ -13,11 +13,11 @@ from malachi_model.checker.model.calls.rules import Copies
 from malachi_model.checker.model.cluster.state import (
     OTHER,
     TOPIC,
+    Callers,
     Disks,
     Setup,
     Surroundings,
     Task,
-    Wipe,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -78,11 +78,11 @@ class Situation:
         *,
         is_random_run: bool = False,
         is_idle: bool = False,
-        wipes: Map[SegmentId, Wipe] = Map(),
+        callers: Callers = Callers(),  # noqa: B008 - it is frozen
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
         self.down, self.used, self.is_random_run = around.down, used, is_random_run
-        self.wipes, self.is_idle = wipes, is_idle
+        self.callers, self.is_idle = callers, is_idle
         """Whether it is known that no message is under way."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:

@@ -56,8 +56,8 @@ class Player(Cluster):
     def situation(self) -> Situation:
         """Return the current state as a `Situation` in which acts offer all sensible arguments."""
         seen = self.control, self.disks, self.surroundings, self.used
-        is_idle, wipes = not self.messages, self.callers.wipes
-        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, wipes=wipes)
+        is_idle, callers = not self.messages, self.callers
+        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
 
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""

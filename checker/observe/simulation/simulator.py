@@ -194,8 +194,8 @@ class Simulation(Traced):
     def situation(self) -> Situation:
         """Return the present state as a `Situation`, which decides what acts are possible."""
         seen = self.control, self.disks, self.surroundings, self._used
-        is_idle, wipes = not self._queue, self.callers.wipes
-        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, wipes=wipes)
+        is_idle, callers = not self._queue, self.callers
+        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
 
     def begin(self, action: Action) -> None:
         """Begin a scheduled action with arguments drawn from its seed, if it is possible now."""

@@ -349,3 +349,10 @@ def test_the_duplicate_of_a_refused_commit_is_a_commit_without_an_answer():
     steps = duplicated_during_a_migration("commits r0 at 0.1 for g at once, but commit_offset")
 
     assert searched(steps).verdict == "holds"
+
+
+def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens():
+    steps = ("1: f1 produces a0 at once", "2: f1 rolls at once, but seal_segment gets no answer")
+    steps += ("3: f1 produces c0 at once", "4: b2 stops", "5: b3 stops", "6: f1 refreshes at once")
+
+    assert searched((*steps, "7: b1 stops"), brokers=4, replicas=4).verdict == "holds"
