@@ -356,3 +356,13 @@ def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens
     steps += ("3: f1 produces c0 at once", "4: b2 stops", "5: b3 stops", "6: f1 refreshes at once")
 
     assert searched((*steps, "7: b1 stops"), brokers=4, replicas=4).verdict == "holds"
+
+
+def test_bytes_that_were_sent_to_a_refused_segment_roll_its_namesake_early():
+    steps = ("1: f1 produces aaa2 at once", "2: b1 stops", "3: f2 rolls at once")
+    steps += ("4: f2 produces baa0 at once", "5: f2 produces caa0 at once")
+
+    report = searched(steps, frozenset(), roll_at=3)
+
+    assert (report.verdict, report.but_for) == ("holds", ("refused-command",))
+    assert searched(steps, roll_at=3).verdict == "holds"
