@@ -28,13 +28,14 @@ COVERED = (
     "any number of segments, ranges, splits and merges, for the steps of an abstract log",
 )
 ASSUMPTIONS = (
+    "the control plane is linearizable, reads included, and any one clock can make a segment old",
     "disks keep records and fences, brokers answer truthfully, and nobody moves a replica by hand",
     "a frontend installs its reads in the order in which they began, with its later commands",
     "a frontend treats its ranges, the commands of its journal and the records of a page alike",
 )
 LEFT_OUT: Mapping[str, str] = {
     "longer listings": "the proof runs the reference on a few segments, and once on 3,000",
-    "cursors and skips": "the theorem does not say that a consumer gets every record",
+    "cursors, skips and progress": "the theorem does not say that a consumer gets every record",
     "deleting and sealing topics, and moving them between vnodes": "one topic on one vnode",
 }
 """What the search and the random runs check, and the proof does not cover, with reasons."""
@@ -45,7 +46,8 @@ def assumptions(asked: ProofSetup) -> list[str]:
     shown = f"{counted(asked.segments, 'segment')} of a range and a neighbouring range"
     return [
         f"the reference takes only abstract steps on any listing; that is proved for {shown}",
-        f"each segment has {asked.replicas} replicas",
+        "some steps are proved on less, and the argument that joins the two layers is prose",
+        f"each segment has {asked.replicas} replicas, placed without racks",
         *ASSUMPTIONS,
     ]
 
