@@ -63,8 +63,13 @@ def is_failure_settled(ended: Mapping[int, Tally]) -> bool:
     return any(ended[at].failing is not None for at in takewhile(ended.__contains__, count()))
 
 
+def is_time_up(ended: Mapping[int, Tally]) -> bool:
+    """Return whether a sample began too late for any run, and all before it have ended."""
+    return any(not ended[at].runs for at in takewhile(ended.__contains__, count()))
+
+
 def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> Tally:
-    """Play batches of random runs, up to the first that fails, and return their total.
+    """Play batches of random runs, up to the first that fails or is too late; return their total.
 
     `earlier` runs count as progress.
     """
@@ -74,7 +79,7 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
             ended[at] = tally
             if show is not None:
                 show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
-            if is_failure_settled(ended):
+            if is_failure_settled(ended) or is_time_up(ended):
                 break
     return sum_tallies(ended)
 
