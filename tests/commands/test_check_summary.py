@@ -100,7 +100,7 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
     [
         ("overlap", set()),
         ("client-split", {"Without repairs"}),
-        ("open-single:acts=1,repairs=keep-latch", {"Without repairs"}),
+        ("open-single:acts=1,repairs=keep-latch", {"only some repairs"}),
         ("open-retired-repaired", {"repaired protocol"}),
     ],
 )
@@ -108,6 +108,7 @@ def test_a_named_scope_gets_one_row_and_no_claim_that_its_search_did_not_show(ch
     code, said = check([name], name)
 
     every = {"Without repairs", "acknowledged", "repaired protocol", "defects", "reproduced"}
+    every |= {"only some repairs"}
     assert (code, {each for each in every if each in said}) == (Exit.OK, claims)
     assert said.startswith(f"{name}: holds")
     assert not said.splitlines()[1].startswith(" ")

@@ -56,7 +56,9 @@ def passed_lines(
     losing = holes_causing({(law, name) for law, name in breaches if law in LOSSES})
     if holes:
         reached = f"{len(holes)} of the {len(CAUSES)} known ones"
-        yield f"Without repairs, the protocol has holes: this run reached {reached}."
+        is_partial = searched and all(parse_name(scope.name).repairs for scope, _ in searched)
+        which = "With only some repairs" if is_partial else "Without repairs"
+        yield f"{which}, the protocol has holes: this run reached {reached}."
     if losing:
         which = "It" if len(holes) == 1 else f"At least {len(losing)} of them"
         yield f"{which} lost acknowledged records, or hid them from consumers."

@@ -99,6 +99,9 @@ class Simulating:
             say(f"  {hole} ended {counted(runs, 'run')}")
         if failure and trace:
             say(counterexamples.trace_report(failure, trace, failure.command))
+        if failure and folder:
+            stem = folder / f"seed-{tally.failing}"
+            say(f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt")
         for line in (*sampled.lines(), *([self.shard.partial_warning()] if self.shard else ())):
             say(line)
         totals = f"{counted(tally.runs, 'run')}, {counted(tally.acts, 'act')}"

@@ -124,7 +124,7 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     acts = (step["what"] for each in script.steps if (step := STEP.fullmatch(each)))
     for line in (each for each in script.steps if not STEP.fullmatch(each)):
         yield line, f"{line!r} is no step: write `1: f1 rolls`, and then `1: goes on`"
-    last = [each for each in acts if not GOES_ON.fullmatch(each)] or script.last
+    last = [each for each in acts if not GOES_ON.fullmatch(each)] if script.steps else script.last
     for line in chain(script.first, *script.together, last):
         try:
             tasks = [parse_task(each, is_atomic=True) for each in _expand_audit(line, script)]

@@ -2,17 +2,20 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import takewhile
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.judging import cluster_model
 from malachi_model.checker.model.cluster.ordered import OrderedSpace, parse_step
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import first_violation, laws_in_force
 from malachi_model.checker.search.model import Model
+from malachi_model.reference.vnodes import merged
 
 
 def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) -> Model:
@@ -34,3 +37,17 @@ def impossible_steps(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
         listed = ", ".join(map(repr, possible)) or "no fault"
         why = f"this step can meet {listed}" if step.faults else "no such message is under way"
         yield str(step), f"{str(step)!r} does not come about: {why}"
+
+
+def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
+    """Yield each step that damages most copies of a segment, with why the audit cannot judge it."""
+    player = Player(script, rules)
+    for line in takewhile(lambda _: not player.broken, script.steps):
+        before = player.surroundings.damaged
+        player.play(parse_step(line))
+        damaged, listed = player.surroundings.damaged, merged(player.control).segments
+        for segment_id in sorted({each for each, _ in damaged - before if each in listed}):
+            replicas = listed[segment_id].replica_set
+            if 2 * sum((segment_id, each) in damaged for each in replicas) > len(replicas):
+                said = f"{line!r} damages most copies of {segment_name(segment_id)}"
+                yield line, f"{said}, so no service is promised: set more `replicas`"

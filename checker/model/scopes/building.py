@@ -44,7 +44,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     range_of,
 )
 from malachi_model.checker.model.mechanisms.writing import initial_reader_state, writer_steps
-from malachi_model.checker.model.sampling.model import impossible_steps, model_of_run
+from malachi_model.checker.model.sampling.model import fatal_damage, impossible_steps, model_of_run
 from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.reference import refreshing as machine
@@ -108,6 +108,8 @@ def build_model(
             raise error_at(name, line, reason)
         tolerance = tolerance_for(findings, rules, is_today=world.script.callers == "today")
         if world.script.steps:
+            for line, reason in fatal_damage(world.script, rules):
+                raise error_at(name, line, reason)
             return model_of_run(name, world.script, rules, tolerance)
         model = scripted_model(name, world.script, world.faults, rules, tolerance)
         is_plain = rules.repairs or world.script.acts

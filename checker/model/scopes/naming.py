@@ -261,7 +261,7 @@ def settings_named(name: str) -> World | None:
     """
     stem, stores, mode, settings, repairs = parse_name(name)
     if stem == RUN and mode == "raft" and not stores:
-        return _world_of_run(settings)
+        return None if isinstance(found := parse_run(settings), str) else found
     spellings = (
         f"{stem}-{mode}",
         stem,
@@ -302,16 +302,16 @@ def changed_settings(script: Script) -> dict[str, Any]:
     return {each.name: value for each, value in own if value != each.default}
 
 
-def _world_of_run(settings: str) -> World | None:
-    """Parse the settings in a name from `name_of_run`, or return None if they are invalid."""
+def parse_run(settings: str) -> World | str:
+    """Parse the settings in a name from `name_of_run`, or return what is wrong with them."""
     before, _, steps = settings[1:].partition("steps=")
     script: dict[str, Any] = {"steps": [each.strip() for each in steps.split(";")]}
     for key, _, value in (each.partition("=") for each in before.split(",") if each):
         is_number = re.fullmatch("[0-9]{1,3}", value)
         script[key] = int(value) if is_number else {"True": True, "False": False}.get(value, value)
-    if not steps or next(mistakes_in({"world": {"script": script}}), None):
-        return None
-    return World(script=Script(**_lists_to_tuples(script)))
+    for _, reason in mistakes_in({"world": {"script": script}}):
+        return reason
+    return World(script=Script(**_lists_to_tuples(script))) if steps else "it has no steps"
 
 
 def _with_script_settings(world: World, settings: str) -> World | None:
