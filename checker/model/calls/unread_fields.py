@@ -34,7 +34,4 @@ assert "view" not in UNREAD, "the source of the reference is installed"
 def unread_field_lines() -> Iterator[str]:
     """Yield a warning for each `Frontend` field that adds states although no rule reads it."""
     for name in (each.name for each in fields(Frontend) if each.name in UNREAD and each.compare):
-        yield (
-            f"No rule reads Frontend.{name}: it adds states, but no behaviour."
-            " With field(compare=False) it adds none."
-        )
+        yield f"No rule reads Frontend.{name}: it only adds states. Try field(compare=False)."
