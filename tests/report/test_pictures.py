@@ -75,10 +75,11 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
     assert committed("D02.svg") == story.svg
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", [status_of(each).finding for each in HOLES[:2]])
-def test_the_pictures_of_the_two_worst_bugs_are_not_stale(name: str) -> None:
+def test_the_readme_shows_the_current_picture_of_the_second_worst_bug() -> None:
     """Run `malachi-model draw`, and commit what it writes of this finding."""
+    name = status_of(HOLES[1]).finding
+
+    assert f"(diagrams/{name}.svg)" in (FOLDER.parent / "README.md").read_text("utf-8")
     assert committed(f"{name}.svg") == story_named(name).svg
 
 
