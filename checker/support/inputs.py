@@ -109,7 +109,8 @@ def decode_text(found: bytes) -> str:
     try:
         text = found.decode(encoding)
     except UnicodeDecodeError as error:
-        raise decoding_error(encoding, error, found.count(b"\n", 0, error.start) + 1) from None
+        line = decode_text(found[: error.start]).count("\n") + 1
+        raise decoding_error(encoding, error, line) from None
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 

@@ -15,6 +15,7 @@ from malachi_model.checker.support.inputs import (
     STRICT,
     WHOLE,
     UnreadableError,
+    decode_text,
     parse_line,
     parse_strictly,
     parse_toml,
@@ -208,3 +209,13 @@ def test_a_number_that_ends_in_a_point_and_a_zero_is_whole() -> None:
 def test_a_text_that_ends_too_early_is_named() -> None:
     with pytest.raises(UnreadableError, match="not TOML"):
         parse_toml('a = "')
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
+def test_a_wrong_byte_is_reported_with_its_line(encoding, end):
+    """In UTF-16, U+010A has the byte of a line feed."""
+    with pytest.raises(UnreadableError) as raised:
+        decode_text(f"a\u010a{end}b{end}c".encode(encoding) + b"\xdc\xdc")
+
+    assert raised.value.line == 3
