@@ -1,10 +1,12 @@
 """Words for people: recorded terms are told as phrases, and not as JSON."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.observe.histories.streams import ordinal_word
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import in_brief
 
@@ -43,3 +45,9 @@ def test_the_story_of_a_case_has_phrases_and_no_json(capsys):
     assert "2. a calls create_topic: ok, t.0\n" in told
     assert "a.segments[t.0]: nothing -> id t.0.0, start offset 0, bytes 80, replica set p" in told
     assert not set(told) & set('{}"')
+
+
+def test_the_copies_of_a_record_are_counted_in_english():
+    said = [ordinal_word(SimpleNamespace(number=nth - 1)) for nth in (2, 3, 4, 11, 21, 22, 113)]
+
+    assert said == ["second", "third", "4th", "11th", "21st", "22nd", "113th"]

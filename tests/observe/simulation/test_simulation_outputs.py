@@ -4,6 +4,7 @@ from itertools import islice, pairwise
 
 import pytest
 
+from malachi_model.checker.commands.observe.cluster import parse_names
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.run_types import StoreStep
 from malachi_model.checker.observe.simulation.schedule import FAULTS
@@ -58,3 +59,7 @@ def test_a_copy_that_healing_replaces_is_logged_as_dropped():
 @pytest.mark.slow
 def test_the_endless_log_of_the_benchmarks_has_no_impossible_event():
     assert judged(islice(endless_log(20), 900)).impossible == []
+
+
+def test_spaces_in_a_list_of_faults_mean_nothing():
+    assert parse_names("fault", "a, none , b", ["a", "b", "c"]) == ("a", "b")
