@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 from malachi_model.checker.commands.core import check_run
-from malachi_model.checker.commands.core.check_report import WIDTH, names_line
+from malachi_model.checker.commands.core.check_report import WIDTH, known_finding_hint, names_line
 from malachi_model.checker.commands.core.check_summary import passed_lines
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
@@ -292,3 +292,13 @@ def test_a_mode_that_production_does_not_run_is_explained(check, name, lines):
     _, said = check([name], name)
 
     assert said.count("\nmode authoritative: unlike in production") == lines
+
+
+@pytest.mark.parametrize(
+    ("name", "has_hint"),
+    [("client-roll", True), ("open-reading:acts=2", False), ("open-reading-repaired", False)],
+)
+def test_a_scope_that_knows_every_hole_blames_no_known_finding(name, has_hint):
+    hint = known_finding_hint(scope_named(name), "no_acknowledged_record_is_lost")
+
+    assert any(hint) == has_hint

@@ -6,7 +6,7 @@ from itertools import pairwise
 from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
@@ -529,9 +529,10 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
-    There is no hint with all repairs on, since these close every finding.
+    There is no hint if each hole is repaired or tolerated in the scope: then the violation is new.
     """
-    if parse_name(scope.name).repairs == REPAIRS.keys():
+    tolerated = tolerated_findings(scope.name)
+    if all(hole.name in tolerated for hole in open_holes(parse_name(scope.name).repairs)):
         return
     from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.findings.today import STATUSES  # noqa: PLC0415 - slow to import
