@@ -2,9 +2,13 @@
 
 Each run leaves out most kinds, so that the others meet often (swarm testing). No start is picked
 for a known bug: every run begins with an empty cluster.
+
+A change here gives seeds other runs, so `check` may miss what it caught: run
+`python -m bench.blind_defects` after it.
 """
 
 from collections.abc import Sequence
+from enum import Enum, auto
 from random import Random
 from typing import NamedTuple, TypeVar
 
@@ -26,6 +30,8 @@ OF_REPLICAS = ("stop", "stop", "failover", "heal", "move")
 """The kinds of acts that do little without replicas, and are drawn more often with them."""
 DELAYS = (1, 1, 2, 2, 3, 5, 8, MOST_ACTS)
 """For how many acts a message may wait."""
+FEWEST_TO_LAG = 3
+"""With fewer replicas, no follower can miss an acknowledged batch."""
 TRIES = 8
 """How often an act is drawn again if it offers no line."""
 
@@ -40,6 +46,26 @@ class Dice(Random):
     def flip(self, chance: float) -> bool:
         """Return True with the given probability."""
         return self.random() < chance
+
+
+class Theme(Enum):
+    """A condition that lasts for a whole run. Independent draws would seldom add up to it."""
+
+    NONE = auto()
+    TWO_TOPICS = auto()
+    BUSY_FRONTEND = auto()
+    """One frontend does every act, on two topics, and its refreshes are slow."""
+    LAGGING_FOLLOWERS = auto()
+    """Followers often miss a batch, and a broker stops before the audit."""
+
+
+THEMES = (
+    Theme.BUSY_FRONTEND,
+    *[Theme.TWO_TOPICS] * 3,
+    *[Theme.NONE] * 8,
+    *[Theme.LAGGING_FOLLOWERS] * 4,
+)
+"""The themes, each as often as its weight says."""
 
 
 class Mix(NamedTuple):
@@ -97,11 +123,27 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
     return Mix(acts, troubled, faults, *rates)
 
 
+def with_theme(mix: Mix, theme: Theme) -> Mix:
+    """Return a mix with the acts and faults that a theme needs."""
+    usual = [each for kind in USUAL for each in acts_of(kind) if each.is_searched]
+    acts = mix.acts + usual * (len(mix.acts) // len(usual))
+    if theme is Theme.BUSY_FRONTEND:
+        return mix._replace(acts=acts, troubled=mix.troubled | {"refresh"})
+    if theme is Theme.LAGGING_FOLLOWERS:
+        faults, troubled = frozenset({"followers"}), frozenset({"produce"})
+        return mix._replace(acts=acts, troubled=troubled, faults=faults, fault_rate=0.4)
+    return mix
+
+
 class Drawer:
     """Draws the steps of one run, and lets a player run each at once."""
 
     def __init__(self, dice: Dice, player: Player) -> None:
-        self._dice, self._player, self._mix = dice, player, draw_mix(dice, player.script)
+        mix, theme = draw_mix(dice, player.script), dice.pick(THEMES)
+        if theme is Theme.LAGGING_FOLLOWERS and player.script.replicas < FEWEST_TO_LAG:
+            theme = Theme.NONE
+        self._dice, self._player = dice, player
+        self._theme, self._mix = theme, with_theme(mix, theme)
         self._acts: list[Act] = []
         """The acts that have begun; a step names one by its number, from 1."""
         self._time = 0
@@ -113,7 +155,7 @@ class Drawer:
     def play(self) -> None:
         """Play the run to the end of its audit, or to its first violation."""
         dice, player = self._dice, self._player
-        if dice.flip(0.25):
+        if self._theme in {Theme.TWO_TOPICS, Theme.BUSY_FRONTEND}:
             self._begin_act("f1 creates u at once")
         for self._time in range(dice.pick((10, 16, 24, MOST_ACTS))):
             self._begin_act(self._draw_line())
@@ -121,7 +163,8 @@ class Drawer:
         while self._due and not player.broken:
             self._time = min(time for _, time, _ in self._due)
             self._deliver_due_messages()
-        if player.script.replicas > 1 and dice.flip(0.4):  # the audit has to do without it
+        stop_rate = 1 if self._theme is Theme.LAGGING_FOLLOWERS else 0.4
+        if player.script.replicas > 1 and dice.flip(stop_rate):  # the audit has to do without it
             self._begin_act(dice.pick([*ACTS["stop"].offers(player.situation())] or [""]))
         player.finish()
 
@@ -142,9 +185,10 @@ class Drawer:
         return ""
 
     def _begin_act(self, line: str) -> None:
-        """Begin the act of a line, with a random frontend for `F`, unless an invariant broke."""
+        """Begin the act of a line, with a frontend for `F`, unless an invariant broke."""
         if line and not self._player.broken:
-            line = line.replace("F", self._dice.pick(self._player.setup.frontends))
+            name = self._dice.pick(self._player.setup.frontends)
+            line = line.replace("F", "f1" if self._theme is Theme.BUSY_FRONTEND else name)
             self._acts.append(ACTS[parse_task(line, is_atomic=False).name])
             self._run_step(RunStep(len(self._acts), line))
 
@@ -178,8 +222,11 @@ class Drawer:
     def _run_step(self, step: RunStep) -> None:
         """Run a step, and decide when each message that it has sent arrives."""
         dice, mix, player = self._dice, self._mix, self._player
-        share = 1 if self._acts[step.act - 1].kind in mix.troubled else 0.1
+        act = self._acts[step.act - 1]
+        share = 1 if act.kind in mix.troubled else 0.1
         fault_rate, delay_rate = share * mix.fault_rate, share * mix.delay_rate
+        if self._theme is Theme.BUSY_FRONTEND and act.kind == "refresh":
+            delay_rate = 1
         player.play(step, lambda kind: kind in mix.faults and dice.flip(fault_rate))
         if player.played[-1].step.faults:
             self._suspects.append(player.name)

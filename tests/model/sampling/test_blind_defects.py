@@ -1,0 +1,17 @@
+"""The random runs of `check` catch the blind defects that need a run with a theme."""
+
+import pytest
+
+from bench.blind_defects import DEFECTS, broken_invariant, text_with
+from bench.checkouts import ROOT, Checkout
+
+BY_NAME = {each["name"]: each for each in DEFECTS}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["whole-copy-by-length", "refresh-keeps-only-the-latest-topic"])
+def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
+    defect, copy = BY_NAME[name], Checkout(tmp_path)
+
+    with copy.edited(defect["file"], text_with(defect, ROOT)):
+        assert broken_invariant(copy, "simulate", "--repaired", "--walks", "1000")
