@@ -331,8 +331,9 @@ def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
 
 @monitor_for(laws.no_range_id_is_given_twice)
 def _range_id_cases(it: Applied, _: Cluster) -> Cases:
-    """Yield a topic's first unused range id before and after a command, and the new ids."""
-    if it.after is not it.before and (topic := topic_of(it.command)):
+    """Yield each topic's first unused range id before and after a command, and the new ids."""
+    own = it.after is not it.before and topic_of(it.command)
+    for topic in {own, *_once_deleted_topics(it.before)} if own else ():
         old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
         given = [each.seq for each in new if each not in old]
         unused = _first_unused_range_id(it.before, topic)
@@ -524,6 +525,12 @@ def _topic_data(view: View, topic: TopicName) -> Hashable:
         frozenset(pair for pair in it.committed.items() if pair[0][1] == topic),
         topic in it.migrating,
     )
+
+
+def _once_deleted_topics(view: View) -> set[TopicName]:
+    """Return the names under which the control plane remembers used range ids."""
+    remembering = (each for each in view.vnodes.values() if isinstance(each, RememberingMetadata))
+    return {name for each in remembering for name in each.next_range_seq}
 
 
 def _first_unused_range_id(view: View, topic: TopicName) -> int:

@@ -1,4 +1,4 @@
-"""The random runs of `check` catch the blind defects that need a run with a theme."""
+"""The random runs of `check` catch the blind defects that need a rare state."""
 
 import pytest
 
@@ -6,10 +6,15 @@ from bench.blind_defects import DEFECTS, broken_invariant, text_with
 from bench.checkouts import ROOT, Checkout
 
 BY_NAME = {each["name"]: each for each in DEFECTS}
+RARE = (
+    "whole-copy-by-length",
+    "refresh-keeps-only-the-latest-topic",
+    "only-the-last-deleted-topic-is-remembered",
+)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["whole-copy-by-length", "refresh-keeps-only-the-latest-topic"])
+@pytest.mark.parametrize("name", RARE)
 def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)
 
