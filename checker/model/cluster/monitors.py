@@ -335,7 +335,7 @@ def _range_id_cases(it: Applied, _: Cluster) -> Cases:
     own = it.after is not it.before and topic_of(it.command)
     for topic in {own, *_once_deleted_topics(it.before)} if own else ():
         old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
-        given = [each.seq for each in new if each not in old]
+        given = [each.seq for each in new if each.topic == topic and each not in old]
         unused = _first_unused_range_id(it.before, topic)
         yield unused, _first_unused_range_id(it.after, topic), given
 

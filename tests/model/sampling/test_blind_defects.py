@@ -19,4 +19,8 @@ def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)
 
     with copy.edited(defect["file"], text_with(defect, ROOT)):
-        assert broken_invariant(copy, "simulate", "--repaired", "--walks", "1000")
+        found = broken_invariant(copy, "simulate", "--repaired", "--walks", "1000")
+
+    assert " in seed " in found
+    unedited = copy.run("simulate", "--repaired", "--walks", "1", "--seed", found.split()[-1])
+    assert unedited.returncode == 0
