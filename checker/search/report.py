@@ -4,8 +4,9 @@ import gc
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from typing import Literal
+from dataclasses import dataclass, field, fields
+from functools import lru_cache
+from typing import Any, Literal
 
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.model import Accepting, Model, Parts, ProgressGoal
@@ -40,6 +41,15 @@ class LawReport:
     """Whether the count `met` (inputs that met the precondition) is exact, not a lower bound."""
     but_for: tuple[str, ...] = ()
     """The names of the known violations of this invariant that occurred."""
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Unpickle equal results as one object. A check reads thousands, and most are repeats."""
+        return _shared_law_report, tuple(getattr(self, each.name) for each in fields(self))
+
+
+@lru_cache(maxsize=10_000)
+def _shared_law_report(*values: Any) -> LawReport:  # noqa: ANN401 - the fields in their order
+    return LawReport(*values)
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,6 +79,7 @@ def in_a_class():
 INNER = 135
 def quoted(value: "Alias"): return 0
 Alias = Literal[136]
+GENERIC = dict[str, tuple[139, ...]]
 def unused(): return "never"
 @dataclass(frozen=True, slots=True, repr=True)
 class Slots:
@@ -94,11 +95,13 @@ def rule():
         it.SHARED, it.inherited(), it.derived, it.kept, it.static(), it.of_class(), OPTIONS.size,
         OPTIONS.made(), helper.mark, in_a_class(), combine(2, 3), 1 < LIMIT,
         get_type_hints(quoted), LIMIT or unused(), {SLOTS: 0}.popitem(), SLOTS.__hash__(),
-        SLOTS == Slots(), "Slots(" in str(SLOTS),
+        SLOTS == Slots(), "Slots(" in str(SLOTS), GENERIC,
     ))
 """
 CHANGES = [
-    *((str(number), "999") for number in range(100, 139)),
+    *((str(number), "999") for number in range(100, 140)),
+    ("tuple[139", "list[139"),
+    ("tuple[139", "*tuple[139"),
     ("add as", "mul as"),
     ("default=0, repr=True", "default=0, repr=False"),
     ("compare=True", "compare=False"),
