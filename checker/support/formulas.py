@@ -12,8 +12,9 @@ def smtlib(formula: Formula) -> str:
 
 def ascending(*numbers: int) -> Formula:
     """Return a formula that is true if each of the integers is at most the next."""
-    pairs = zip(numbers, numbers[1:], strict=False)  # noqa: RUF007 - as short as `pairwise`
-    return all_of(*(_compare_with_zero(low - high, "<=") for low, high in pairs))
+    if len(numbers) == 2:  # noqa: PLR2004 - one pair, which searches compare at most steps
+        return _compare_with_zero(numbers[0] - numbers[1], "<=")
+    return all_of(*map(ascending, numbers, numbers[1:]))
 
 
 def equal(one: int, other: int) -> Formula:
