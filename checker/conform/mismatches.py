@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple, get_args
 from malachi_model.checker.conform import phrases
 from malachi_model.checker.conform.phrases import with_short_ids
 from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.cases import broken_clauses
 from malachi_model.checker.model.cases.broken_clauses import CALLS, OF_CALL, READS, STATE, VIEWS
 from malachi_model.checker.support.differences import (
@@ -294,7 +295,7 @@ def clause_of_effect(op: str, allowed: object, path: str) -> str:
             return clause_of_call(op)
 
 
-def clause_of_state(op: str, path: str, mode: environment.Mode) -> str:
+def clause_of_state(op: str, path: str, mode: Mode) -> str:
     """Return the id of the clause that is broken if the state's field at `path` is wrong."""
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)

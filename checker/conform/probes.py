@@ -13,8 +13,8 @@ from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf, outer_event
 from malachi_model.checker.conform.variants import FETCH, OF_FRONTENDS, Repairs
-from malachi_model.checker.model.calls.calls import plain_options
-from malachi_model.checker.model.calls.environment import Injected, Mode, new_backend
+from malachi_model.checker.model.calls.calls import Mode, plain_options
+from malachi_model.checker.model.calls.environment import Injected, new_backend
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options

@@ -15,7 +15,6 @@ from malachi_model.checker.commands.core.check_report import detail_lines, recor
 from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.calls.unread_fields import unread_field_lines
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import record_counts
@@ -233,9 +232,10 @@ class CheckRun:
         """Return, by kind, the scopes, defects, findings and random runs that have no result."""
         done = {scope.name for scope, _ in self.reports}
         found = {"scopes": [each.name for each in scopes if each.name not in done]}
+        records = self.records()
         for kind in ("defect", "finding"):
             caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
-            names = (each.name for each in self.records() if each.kind == kind)
+            names = (each.name for each in records if each.kind == kind)
             done = {each.record.name for each in caught}
             found[f"{kind}s"] = [each for each in names if each not in done]
         if self.sampled and not self.sampled.is_complete and self.sampled.tally.failing is None:
@@ -619,6 +619,8 @@ class CheckRun:
         elif self.display_verdict == "changed" and any(
             check_report.size_mismatch(*each) for each in self.reports
         ):
+            from malachi_model.checker.model.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
+
             names = [scope.name for scope, _ in self.reports if self.is_named]
             command = " ".join(["malachi-model check", *names, "--record"])
             yield from unread_field_lines()

@@ -9,7 +9,6 @@ from itertools import count, takewhile
 from pathlib import Path
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally
 from malachi_model.checker.model.scopes.naming import (
     changed_settings,
@@ -143,6 +142,8 @@ class Sampled:
         if report.trace is None:
             raise InternalError(f"no search confirms {failure.sentence}: {failure.command}")
         if folder is not None:
+            from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
+
             named = f"seed-{self.tally.failing}", failure.sentence, Setup(failure.name)
             save_trace(folder, SavedTrace(*named, model, failure, report.trace))
             self._save_script(folder, failure)

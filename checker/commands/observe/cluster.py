@@ -28,7 +28,7 @@ from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.selection import load_known_failures
 from malachi_model.checker.conform.variants import OF_FRONTENDS
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_line

@@ -28,6 +28,11 @@ from malachi_model.spec.vocabulary import (
 )
 
 PROFILES: tuple[Profile, ...] = get_args(Profile)
+Mode = Literal["memory", "authoritative", "raft"]
+"""The modes of the control plane, which differ in how a frontend's command reaches it.
+
+See RNG-41, RNG-42 and RNG-43.
+"""
 Kind = Literal["command", "replicate", "read", "policy"]
 """A kind of effect, which is a request that a call makes to the control plane or a store."""
 Arguments = Mapping[str, Any]

@@ -11,7 +11,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, get_args
 
-from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.calls import Kind, Mode
 from malachi_model.checker.model.calls.repairs import decide_command
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.calls.wire_codecs import (
@@ -165,12 +165,7 @@ def as_effect(dispatch: Dispatch) -> ReplicateEffect:
     )
 
 
-Mode = Literal["memory", "authoritative", "raft"]
 MODES: tuple[Mode, ...] = get_args(Mode)
-"""The modes of the control plane, which differ in how a frontend's command reaches it.
-
-See RNG-41, RNG-42 and RNG-43.
-"""
 Held = Map[Broker, Log]
 """The log of each replica of one segment, by broker."""
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Mapping
 
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.cases.machine import CALLS as ENTRIES
 from malachi_model.checker.model.cases.recordings import CallLine

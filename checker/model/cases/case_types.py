@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId

@@ -7,7 +7,7 @@ the recording shows what a correct frontend would answer.
 from collections.abc import Iterator
 from itertools import pairwise
 
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.renaming import make_renamer, real_broker_names
 from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript

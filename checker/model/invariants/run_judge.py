@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.invariants.bindings import (
     Binding,

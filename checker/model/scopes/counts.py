@@ -108,6 +108,8 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
         return None
     old = recorded_counts().get(scope.name, {})
     new = report_counts(report)
+    if new == old:
+        return None
     if scope.without:  # fewer invariants, and so fewer breaches
         old, new = (
             {

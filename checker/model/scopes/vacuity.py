@@ -26,6 +26,7 @@ def why_vacuous(scope: str, law: str) -> str:
     return idle_reasons().get((scope, law), "")
 
 
+@cache
 def why_never_met(law: str) -> str:
     """Return the invariant's declared reason why no scope meets its precondition, or `""`."""
     premise = premises().get(law)

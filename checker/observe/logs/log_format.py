@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Self, TypeVar, cast
 from orjson import dumps, loads
 
 from malachi_model.checker.model.calls import recorded_calls, terms
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
 from malachi_model.checker.model.calls.repairs import repairs_in_header, rules_with
 from malachi_model.checker.model.calls.rules import view_with_own_command

@@ -15,7 +15,7 @@ from malachi_model.checker.conform.steps import EPOCH
 from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import PossibleState, cut_at_known_end, remedied_calls
 from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments
+from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Mode
 from malachi_model.checker.model.calls.environment import Backend, CommandEffect, Effect, ReadEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS, with_repair_changes
 from malachi_model.checker.model.calls.recorded_calls import REQUESTS, reply_writer, write_reply
@@ -49,7 +49,7 @@ class LoggedCall:
     effects: Sequence[tuple[Effect, Any]]
     """The requests that the call made (commands, batches and reads), each with its answer."""
     reply: Term
-    mode: environment.Mode
+    mode: Mode
     policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
     """The ranges whose real end offset the frontend may not know.

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.scripts import kinds_of_acts
 from malachi_model.checker.model.sampling.drawing import Dice
