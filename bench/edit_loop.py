@@ -36,6 +36,7 @@ from bench.release import check
 from malachi_model.checker.model.calls.rules import COMPOSITE, RAFT, REFERENCE
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
+from malachi_model.checker.model.scopes.naming import rules_of
 from malachi_model.reference import calling
 
 SCREEN = 24
@@ -88,8 +89,7 @@ def seeded_edit(defect: Defect, root: Path) -> WrongEdit:
         return edit.texts.get(path) or (root / path).read_text() + LOOKUP.format(name=defect.name)
 
     for rule, change in defect.changes.items():
-        owners = [calling] if rule in COMPOSITE else [REFERENCE, RAFT]
-        for now in dict.fromkeys(getattr(each, rule) for each in owners):
+        for now in replaced_by(defect, rule):
             if isinstance(now, FunctionType):
                 edit.texts[path_of(now)] = calling_defect(text_of(path_of(now)), now, rule, change)
                 edit.functions.append(now.__name__)
@@ -103,6 +103,15 @@ def seeded_edit(defect: Defect, root: Path) -> WrongEdit:
                 edit.texts[RULES] = re.sub(default, rf"\g<1>{value}", text_of(RULES))
                 edit.functions.append(f"Rules.{rule}")
     return edit
+
+
+def replaced_by(defect: Defect, rule: str) -> list[object]:
+    """Return a rule as both modes have it, or its variant if the defect's scope uses one."""
+    if rule in COMPOSITE:
+        return [getattr(calling, rule)]
+    usual = [*dict.fromkeys(getattr(each, rule) for each in (REFERENCE, RAFT))]
+    own = getattr(rules_of(defect.scope), rule)
+    return usual if own in usual else [own]
 
 
 def path_of(function: object) -> str:

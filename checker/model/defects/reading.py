@@ -296,7 +296,8 @@ def history_unfiltered(
     """[RDG-13] A range's history includes an ancestor's records with keys of other ranges."""
 
     def with_all_keys(metadata: Metadata) -> Metadata:
-        block = metadata.ranges[range_id]
+        if (block := metadata.ranges.get(range_id)) is None:
+            return metadata
         every = replace(block, key_start=Position(0), key_end=Position(block.keyspace_size))
         return replace(metadata, ranges=metadata.ranges.set(range_id, every))
 
