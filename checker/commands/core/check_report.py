@@ -521,8 +521,9 @@ def detail_lines(
     if is_verbose:
         yield from (f"  {line}" for line in (*invariant_lines(scope, report), *bound_lines(report)))
     elif report.verdict == "holds" and (goals or rules):
-        missed = f"{counted(goals, 'goal')} not reached, {counted(rules, 'rule')} never fired"
-        yield f"  within these bounds: {missed}; -v lists them"
+        missed = [f"{counted(goals, 'goal')} not reached"] if goals else []
+        missed += [f"{counted(rules, 'rule')} never fired"] if rules else []
+        yield f"  within these bounds: {', '.join(missed)}; -v lists them"
 
 
 def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
