@@ -96,18 +96,18 @@ def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
     """
     history, most = observer.history, observer.configuration.options.replication_factor
     holdings = [
-        Holding(it.held + history.dropped.get(it.segment_id, 0), min(it.listed, most))
+        Holding(it.held + history.dropped.get(it.segment_id, 0), min(it.listed, most), each)
         if (it := fact.copies.get(each))
-        else Holding(0, most)
+        else Holding(0, most, each)
         for each in history.acknowledged - history.covered
     ]
     if holdings:
         observer.answers.append(min(holdings, key=_majority_margin))
 
 
-def _majority_margin(holding: Holding) -> tuple[int, int]:
+def _majority_margin(holding: Holding) -> tuple[int, int, bytes]:
     """Return a sort key that puts first the record that lacks the most copies for a majority."""
-    return 2 * holding.copies - holding.replication_factor, holding.copies
+    return 2 * holding.copies - holding.replication_factor, holding.copies, holding.value
 
 
 def on_removal_asked(observer: Observation, fact: facts.RemovalAsked) -> None:
