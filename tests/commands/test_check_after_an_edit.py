@@ -53,6 +53,16 @@ def test_only_the_scopes_that_ran_a_changed_rule_are_searched_again(copy):
     assert cached(copy.run("check", *both)) == [*both]
 
 
+def test_a_new_sentence_of_a_scope_keeps_its_verdict_and_a_new_setting_does_not(copy):
+    text = (copy.root / SCOPES).read_text()
+
+    with copy.edited(SCOPES, text.replace('sentence = "', 'sentence = "so ')):
+        assert cached(copy.run("check", REFRESHING)) == [REFRESHING]
+    with copy.edited(SCOPES, text.replace("[overlap]\n", '[overlap]\nfindings = ["F6"]\n')):
+        done = copy.run("check", REFRESHING)
+    assert (done.returncode, cached(done)) == (Exit.BROKEN, [])
+
+
 def test_verdicts_are_shared_whichever_laws_a_command_imports_first(copy):
     program = "import spec.laws.supporting, checker.commands.entry as entry; entry.main()"
     command = [sys.executable, "-c", program, "check", REFRESHING]

@@ -114,13 +114,15 @@ def scope_entries() -> Mapping[str, Mapping[str, Any]]:
 
 
 @cache
-def _unsized_entries() -> Mapping[str, Mapping[str, Any]]:
-    """Return the entries of `scopes.toml` with empty sizes.
+def _entries_for_models() -> Mapping[str, Mapping[str, Any]]:
+    """Return the entries of `scopes.toml` with the values that no model reads left empty.
 
-    Models read this version, so that recording a new size does not invalidate cached verdicts.
+    Models read this version, so that a new size or sentence does not invalidate cached verdicts.
+    They get an entry's `world` from `settings_by_name`.
     """
+    unread = {"size", "sentence", "level", "needs", "beyond", "world"}
     return {
-        name: {key: () if key == "size" else value for key, value in entry.items()}
+        name: {key: () if key in unread else value for key, value in entry.items()}
         for name, entry in scope_entries().items()
     }
 
@@ -199,12 +201,14 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
 def scope_entry(name: str) -> Mapping[str, Any]:
     """Return a scope's entry in `scopes.toml`, or an empty one if it is not listed.
 
-    Any equivalent spelling of the name finds the entry. Its recorded size is blanked.
+    Any equivalent spelling of the name finds the entry. Values that no model reads are empty.
     """
     alike = (
-        entry for each, entry in _unsized_entries().items() if parse_name(each) == parse_name(name)
+        entry
+        for each, entry in _entries_for_models().items()
+        if parse_name(each) == parse_name(name)
     )
-    return _unsized_entries().get(name) or next(alike, {})
+    return _entries_for_models().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
@@ -246,7 +250,7 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
         return tuple(entry.get("findings", ()))
     alike = (
         each["findings"]
-        for other, each in _unsized_entries().items()
+        for other, each in _entries_for_models().items()
         if "findings" in each and mode_of(other) == mode_of(name)
         if scope_kind(settings_named(other) or world) == scope_kind(world)
     )

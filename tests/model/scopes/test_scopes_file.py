@@ -34,7 +34,7 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golde
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
     monkeypatch.setattr(naming, "settings_by_name", cache(naming.settings_by_name.__wrapped__))
-    monkeypatch.setattr(naming, "_unsized_entries", scopes_file.read_entries)
+    monkeypatch.setattr(naming, "_entries_for_models", scopes_file.read_entries)
     for module in (naming, scopes):
         monkeypatch.setattr(module, "scope_entries", scopes_file.read_entries)
 
