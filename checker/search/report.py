@@ -16,6 +16,16 @@ from malachi_model.checker.support.processes import REQUEST
 Verdict = Literal["holds", "broken", "unfinished"]
 
 
+def _pickle_as_shared(value: Any) -> tuple[object, ...]:  # noqa: ANN401 - any frozen dataclass
+    """Make equal values unpickle as one object. A check reads thousands, and many are repeats."""
+    return _shared, (type(value), *(getattr(value, each.name) for each in fields(value)))
+
+
+@lru_cache(maxsize=10_000, typed=True)
+def _shared(kind: type, *values: object) -> object:
+    return kind(*values)
+
+
 @dataclass(frozen=True, slots=True)
 class LawReport:
     """The result of a search for one invariant."""
@@ -42,14 +52,7 @@ class LawReport:
     but_for: tuple[str, ...] = ()
     """The names of the known violations of this invariant that occurred."""
 
-    def __reduce__(self) -> tuple[object, ...]:
-        """Unpickle equal results as one object. A check reads thousands, and most are repeats."""
-        return _shared_law_report, tuple(getattr(self, each.name) for each in fields(self))
-
-
-@lru_cache(maxsize=10_000)
-def _shared_law_report(*values: Any) -> LawReport:  # noqa: ANN401 - the fields in their order
-    return LawReport(*values)
+    __reduce__ = _pickle_as_shared
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,8 @@ class GoalReport:
     """The number of states that reach the goal; None if they are not counted."""
     is_all: bool = True
     """Whether `states` covers all searched states. Otherwise it is a lower bound."""
+
+    __reduce__ = _pickle_as_shared
 
 
 Felt = Literal["hit", "not hit", "always", "unknown"]
@@ -79,6 +84,8 @@ class BoundReport:
     `hit`: the bound prevents a step in some state. `always`: the bound is built into the model.
     `unknown`: no state hit it, but not all states were searched.
     """
+
+    __reduce__ = _pickle_as_shared
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +230,18 @@ def collector_paused() -> Iterator[None]:
     finally:
         if was_on:
             gc.enable()
+
+
+@contextmanager
+def making_lasting_objects() -> Iterator[None]:
+    """Spare the garbage collector the objects of a `with` block, such as those of imports.
+
+    They go straight to its oldest generation, which it seldom visits.
+    """
+    with collector_paused():
+        yield
+        gc.freeze()
+        gc.unfreeze()
 
 
 @dataclass(slots=True)

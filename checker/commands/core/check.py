@@ -123,7 +123,10 @@ def check(
     the functions that you have edited. The command also fails if the number of states, or of checks
     of an invariant, differs from the recorded one. Results are cached until the code changes.
     """
-    from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - help does not wait for it
+    from malachi_model.checker.search.report import making_lasting_objects  # noqa: PLC0415 - help does not wait for it
+
+    with making_lasting_objects():
+        from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - as above
 
     given["workers"] = given["workers"] or cores()
     chosen = check_run.scopes_named(names, level or Level.QUICK)

@@ -14,7 +14,7 @@ from malachi_model.checker.model.scopes.naming import model_of_scope
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import Report, collector_paused
+from malachi_model.checker.search.report import Report, collector_paused, making_lasting_objects
 from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdicts
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
@@ -170,7 +170,7 @@ class Searches(ExitStack):
         known not to run an edited function come last. A search that is stopped is left out,
         unless its own `max_states` stopped it.
         """
-        with collector_paused():
+        with making_lasting_objects():
             stored = [*map(self.cached_report, jobs), *map(self._cached_tally, samples)]
         yield from ((at, result) for at, result in enumerate(stored) if result is not None)
         left = [at for at in range(len(jobs)) if stored[at] is None]
