@@ -9,6 +9,7 @@ import pytest
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import as_remedy
+from malachi_model.checker.model.invariants.known_findings import RECOGNISERS
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.stepping import owner_of
 from malachi_model.checker.model.scopes.building import build_model
@@ -26,6 +27,7 @@ from malachi_model.checker.prove.unknown_batches import (
     cut_between_batches,
     symbolic_batches,
     symbolic_model,
+    symbolic_scope,
 )
 from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
@@ -317,6 +319,25 @@ def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> No
         scope = scope_named(name)
         assert scope is not None
         assert why_not_symbolic(scope), name
+
+
+WITH_FINDING = {
+    "F6": "age-raft:batches=1+1,refreshes=0+0,faults=0",
+    "F7": "roll-raft:batches=0+2,segments=2",
+    "F8": "roll-raft:batches=0+1,segments=2",
+    "F39": "failover-raft:batches=1+0,cuts=1",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "finding", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
+)
+def test_each_finding_that_a_search_tolerates_is_recognised_on_symbolic_integers(finding):
+    scope = scope_named(WITH_FINDING[finding])
+
+    assert finding in search(scope.build()).but_for
+    assert search_all_integers(symbolic_scope(scope).build()).report.trace is None
 
 
 @pytest.mark.slow

@@ -109,7 +109,7 @@ def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
         return None
     edge, start = _sealed_end_in(state.plane, earlier[-1]), copies[0].start
     closed = sum(copy.is_fenced for copy in state.copies(earlier[-1]))
-    return "F7" if closed > 1 and edge not in {None, start} else "F6"
+    return "F7" if closed > 1 and edge is not None and edge != start else "F6"
 
 
 def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
