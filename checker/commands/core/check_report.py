@@ -438,8 +438,14 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
-    """Yield a line that names definitions edited since the last commit, starting with `first`."""
-    found = sorted(edits.since_last_commit(), key=lambda each: each.name not in first)
+    """Yield a line that names definitions edited since the last commit, starting with `first`.
+
+    Rules come before edits of the model and the specification.
+    """
+    found = sorted(
+        edits.since_last_commit(),
+        key=lambda each: (each.name not in first, not each.path.startswith("reference/")),
+    )
     if found:
         places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]
         rest = f" and {len(found) - MOST} more" if found[MOST:] else ""
