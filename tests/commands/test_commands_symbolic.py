@@ -114,3 +114,9 @@ def test_an_option_that_means_nothing_here_is_refused(
 
     assert code == Exit.USAGE
     golden("check", capsys.readouterr().err, option[0], "--data")
+
+
+def test_the_symbolic_run_is_found_by_its_released_import_path():
+    from malachi_model.checker.commands.checking import SymbolicRun  # noqa: PLC0415 - under test
+
+    assert SymbolicRun.__name__ == "SymbolicRun"

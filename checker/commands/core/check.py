@@ -157,9 +157,7 @@ def check(
         refuse_nonsymbolic_options(
             {"--audit": is_audited, "--all-shortest": most_traces, **files}, given
         )
-        from malachi_model.checker.commands.core.check_symbolic import SymbolicRun  # noqa: PLC0415 - slow to import
-
-        run = SymbolicRun(form, given, max_states, max_seconds)
+        run = check_run.SymbolicRun(form, given, max_states, max_seconds)
         chosen = run.supported_scopes(chosen, are_named=bool(names))
     elif given["symmetry"]:
         for scope in chosen:

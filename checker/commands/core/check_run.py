@@ -2,11 +2,12 @@
 
 import math
 import os
-from collections.abc import Collection, Generator, Iterator, Sequence
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.commands.core import check_report, check_summary
@@ -27,13 +28,14 @@ from malachi_model.checker.model.scopes.scopes import (
     scope_named,
 )
 from malachi_model.checker.model.scopes.sizes import record_sizes
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import Progress, ProgressFun, Report, Trace
+from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, error_line, unknown_name, worst
@@ -641,6 +643,69 @@ class CheckRun:
         yield from check_report.failure_lines(
             self.reports, is_whole=is_alone and not self.is_verbose
         )
+
+
+class SymbolicRun(CheckRun):
+    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
+
+    refused: Mapping[str, str] = MappingProxyType({})
+    """For each scope that cannot be searched symbolically, the reason."""
+
+    def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Return the symbolic form of each scope that has one; store the others in `refused`.
+
+        If the user named the scopes, one without a symbolic form raises CommandError instead.
+        """
+        from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
+
+        self.refused = {
+            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
+        }
+        for name, why in self.refused.items() if are_named else ():
+            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
+        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
+
+    @property
+    def can_use_cache(self) -> bool:
+        """Always False: a symbolic search never uses a cached report."""
+        return False
+
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
+        """Search a scope symbolically, store the details in `seen`, and return its report."""
+        from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
+
+        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))
+        found = search_all_integers(scope.build(), limits, self.given["memory"])
+        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
+        return check_report.with_milder_verdict(scope, found.report)
+
+    def prints_at_once(self, _scope: Scope) -> bool:
+        """Return True: each result is printed as soon as its search ends."""
+        return True
+
+    def exit_code_for(self, _scope: Scope, report: Report) -> Exit:
+        """Return the exit code for one search; there is no recorded size to compare."""
+        return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
+
+    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
+        """Yield the text report of one scope, with each invariant if details were requested."""
+        is_whole = self.is_verbose or self.is_named
+        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+
+    def extra_json(self) -> dict[str, object]:
+        """Return the additional fields of the JSON report."""
+        refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
+        return {"data": "symbolic", "refused": refused}
+
+    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
+        """Yield lines on the scopes that were not searched, and the totals."""
+        yield from (f"{scope.name}: not searched" for scope in skipped)
+        for why in dict.fromkeys(self.refused.values()):
+            names = ", ".join(name for name, each in self.refused.items() if each == why)
+            yield f"not offered: {names}: {why}"
+        states = counted(sum(report.states for _, report in self.reports), "symbolic state")
+        totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
+        yield f"{self.verdict}: {', '.join(totals)}"
 
 
 def progress_callback(show: Show | None, name: str) -> ProgressFun | None:
