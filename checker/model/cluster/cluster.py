@@ -60,6 +60,7 @@ from malachi_model.checker.model.promises.happenings import (
     Turned,
     Unanswered,
     VersionCounted,
+    Wiped,
 )
 from malachi_model.reference import calling, repairs, vnodes
 from malachi_model.reference.frontend import Frontend
@@ -616,6 +617,7 @@ def wipe_arrives(
     if not cluster.is_delivered(broker, f"wipe {segment_name(segment_id)}"):
         return
     if broker in cluster.copies(segment_id):
+        cluster.emit(Wiped(segment_id, broker))
         cluster.remove(segment_id, (broker,))
     elif start is not None and (left := cluster.rules.remove(Log(start))):
         cluster.set_copy("drop", segment_id, broker, left)

@@ -27,6 +27,7 @@ from malachi_model.checker.model.promises.happenings import (
     Served,
     Turned,
     Unanswered,
+    Wiped,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import is_held_by_migration, sealed_edge, segments_of
@@ -498,6 +499,12 @@ def topic_is_recreated_early(it: Applied, cluster: Cluster) -> bool:
     if not isinstance(it.command, commands.CreateTopic) or it.after == it.before:
         return False
     return any(each.range_id.topic == it.command.topic for each in cluster.callers.wipes)
+
+
+@detects("late-wipe", "new-range-ids")
+def namesake_is_wiped(it: Wiped, cluster: Cluster) -> bool:
+    """Return whether an order for a deleted topic's segment hits the new topic's with that id."""
+    return _listed_segment(cluster.control, it.segment_id) is not None
 
 
 # Stores and failovers

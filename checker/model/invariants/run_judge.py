@@ -161,6 +161,8 @@ class RunJudge:
         self.history = RunLog(mode == "raft", policies)
         self._answers = ClientAnswers(self.history) if judges_harm else None
         self.broken: set[Judgement] = set()
+        self.exempt: Mapping[str, Test] = {}
+        """By the name of an invariant, a test for the items to which it does not apply."""
         self._asked = partial(_invariants_due, mode, frozenset(tempting))
 
     def check_event(
@@ -193,8 +195,10 @@ class RunJudge:
         for binding, holds in self._asked(state.changed_kinds, *[kind for kind, _ in step.events]):
             for subject in () if binding.invariant in self.broken else step[binding.select]:
                 if binding.invariant not in self.broken and not holds(subject):
-                    self.broken.add(binding.invariant)
                     name = binding.invariant.__name__
+                    if name in self.exempt and self.exempt[name](subject):
+                        continue
+                    self.broken.add(binding.invariant)
                     found.append(RunViolation(binding.invariant, findings_in(name, subject)))
         harmed = (
             ()

@@ -214,6 +214,13 @@ class Cleared(NamedTuple):
     is_obeyed: bool
 
 
+class Wiped(NamedTuple):
+    """A broker has got the order to delete its copy, because the segment's topic was deleted."""
+
+    segment_id: SegmentId
+    broker: Broker
+
+
 class Doubting(NamedTuple):
     """A read has reached the horizon of a range in which a primary has answered with `end`."""
 
@@ -262,6 +269,7 @@ Happening = (
     | Measured
     | Naming
     | Cleared
+    | Wiped
     | Doubting
     | VersionCounted
     | Landed

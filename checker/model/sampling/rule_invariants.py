@@ -9,13 +9,19 @@ from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import POLICIES, Task
 from malachi_model.checker.model.findings.holes import open_holes
-from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.invariants.bindings import Test, all_invariants
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, invariants_of_rules
+from malachi_model.checker.model.invariants.subjects import Subject
 from malachi_model.checker.model.sampling.player import Player
+from malachi_model.spec.truth import entry_of
 
 REPLACED: Mapping[str, tuple[str, ...]] = {
-    "fetch-topic": ("a_plan_that_fails_changes_nothing", "a_refused_reshape_changes_nothing"),
+    "fetch-topic": (
+        "a_plan_that_fails_changes_nothing",
+        "a_refused_reshape_changes_nothing",
+        "the_journal_takes_what_changed_the_view",  # it takes a failed call's view for dropped
+    ),
     "no-replay": (
         "a_refresh_with_nothing_to_replay_holds_what_it_read",
         "the_journal_takes_what_changed_the_view",
@@ -50,12 +56,33 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
     "write-back": ("a_fence_answers_where_the_log_ends",),
 }
 """For each repair, the invariants that describe what it changes. Its own take their place."""
+OF_LISTED_COPIES = (
+    "no_copy_goes_that_the_control_plane_names",
+    "a_sealed_length_is_what_closing_answered",
+)
+"""The invariants that ask for the copies of every listed segment, even of an empty one."""
 
 
 @cache
 def laws_in_force(repairs: frozenset[str]) -> frozenset[str]:
     """Return the names of the documented rules' invariants that these repairs do not replace."""
     return invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
+
+
+def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
+    """Return, by invariant, a test for the items to which it does not apply with these repairs.
+
+    `keep-edge` lists an expired segment as an empty one, and `orphan-sweep` takes an empty one for
+    unlisted. Its copies are then deleted on purpose. With `keep-latch` a fenced copy stays.
+    """
+    if "keep-latch" in repairs or repairs.isdisjoint({"keep-edge", "orphan-sweep"}):
+        return {}
+    return dict.fromkeys(OF_LISTED_COPIES, _is_sealed_empty)
+
+
+def _is_sealed_empty(it: Subject) -> bool:
+    segment = entry_of(it["listing"], it.segment_id)
+    return segment is not None and segment.length == 0
 
 
 @cache
@@ -74,6 +101,7 @@ class TracedPlayer(Player, Traced):
         self._judge.broken |= {
             it for name, it in all_invariants().items() if name not in laws_in_force(rules.repairs)
         }
+        self._judge.exempt = exemptions(rules.repairs)
         self._before = Instant(self.control)
 
     def run_and_judge(self, task: Task) -> list[Task]:

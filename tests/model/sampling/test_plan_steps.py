@@ -1,0 +1,85 @@
+"""The random runs with the repairs up to a step of the plan. `bench.plan_steps` plays many more."""
+
+import pytest
+
+from bench import plan_steps
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.cluster.ordered import parse_step
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.findings.plan import PLAN, repairs_after
+from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.rule_invariants import exemptions
+from malachi_model.reference import calling
+
+EACH_STEP = [pytest.param(list(PLAN)[: it.number], id=it.name) for it in PLAN.values()]
+REFUSED_SPLIT = "1: f2 produces a0 at once; 2: f1 splits r0 at once"
+EXPIRED_EDGE = "1: f1 produces a0 at once; 2: f1 rolls at once; 3: f1 drops r0.s0 at once"
+FENCED_AGAIN = (
+    "1: f1 produces a0 at once; 2: f2 rolls; 3: f1 rolls at once; 4: f1 drops r0.s0 at once;"
+    " 2: goes on"
+)
+SWEPT_EMPTY = (
+    "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
+    " 3: f1 expires what is older than 99 at once"
+)
+WIPED_NAMESAKE = (
+    "1: f2 produces a0 and waits; 2: f1 rolls at once; 3: f2 deletes t and creates it again;"
+    " 4: f1 deletes t and creates it again at once; 5: f3 produces b0 and waits; 3: goes on"
+)
+
+
+def played(steps, repairs):
+    """Return the player of a run that checks the rules' invariants too, and its alarms."""
+    protocol = Protocol(frozenset(with_dependencies(repairs)))
+    player = protocol.new_player(0, Script(frontends=3, messages="apart"))
+    for step in steps.split("; "):
+        if not player.broken:
+            player.play(parse_step(step))
+    return player, protocol.new_violations(player)
+
+
+@pytest.mark.parametrize("repairs", EACH_STEP)
+def test_what_a_repair_is_meant_to_do_raises_no_alarm(repairs):
+    for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN):
+        assert played(steps, repairs)[1] == set(), steps
+
+
+def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
+    player, alarms = played(SWEPT_EMPTY, repairs_after(0))
+
+    assert alarms == set()
+    assert not any(player.disks.values())
+
+
+def test_keep_edge_does_not_excuse_deleting_the_copy_of_a_listed_record(monkeypatch):
+    monkeypatch.setattr(calling, "expire_segment", lambda *given: (given[2], False))
+
+    assert "no_copy_goes_that_the_control_plane_names" in played(EXPIRED_EDGE, ["keep-edge"])[1]
+
+
+def test_nothing_is_exempt_with_all_repairs_or_with_none():
+    assert exemptions(frozenset(REPAIRS)) == exemptions(frozenset()) == {}
+
+
+@pytest.mark.parametrize("repairs", [[], ["wipe-first"], *EACH_STEP])
+def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_hole(repairs):
+    player, alarms = played(WIPED_NAMESAKE, repairs)
+
+    assert alarms == set()
+    assert "no_acknowledged_record_is_lost" not in player.broken or (
+        "late-wipe" in player.history.holes
+    )
+
+
+def test_new_range_ids_end_that_loss():
+    assert played(WIPED_NAMESAKE, ["fetch-topic"])[0].broken == {"no_acknowledged_record_is_lost"}
+    assert played(WIPED_NAMESAKE, ["new-range-ids"])[0].broken == set()
+
+
+def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
+    verdicts = iter([set(), {"an invariant"}, set()])
+    monkeypatch.setattr(Protocol, "new_violations", lambda *_: next(verdicts))
+
+    assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
+    assert next(verdicts, None) is None
+    assert "simulate --repairs fetch-topic --seed 2 --walks 1" in capsys.readouterr().out
