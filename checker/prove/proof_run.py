@@ -338,7 +338,7 @@ class Proofs:
         self._reason: str | None = None
         try:
             about = asked.segments, asked.laws, asked.without, asked.repairs, asked.replicas
-            self._verdicts = VerdictCache((run_obligation, rules, *about))
+            self._verdicts = VerdictCache((run_obligation, rules, *about), runner=__name__)
         except UnknownValueError as error:
             self._reason = str(error)
 

@@ -11,9 +11,12 @@ from types import ModuleType
 
 import pytest
 
+from malachi_model.checker.model.scopes import parallel_searches
+from malachi_model.checker.prove import proof_run
 from malachi_model.checker.search import verdict_cache
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.fingerprints import UnknownValueError
+from malachi_model.checker.search.reached_sources import reached_sources
 from malachi_model.checker.search.verdict_cache import (
     VerdictCache,
     prune_verdicts,
@@ -22,7 +25,9 @@ from malachi_model.checker.search.verdict_cache import (
 )
 from malachi_model.checker.support.processes import map_in_workers
 
+ROOT = Path(__file__).parents[2]
 NAME, NONE = "malachi_model.rules", frozenset()
+RUNNER = "malachi_model.checker.part.runner"
 RULES = """
 import enum, re
 from dataclasses import dataclass, field
@@ -131,7 +136,7 @@ def module_of(text, name=NAME):
 
 def loaded(text):
     module = module_of(text)
-    return module, VerdictCache(module.rule, (f"{NAME}.",))
+    return module, VerdictCache(module.rule, (f"{NAME}.",), runner=RUNNER)
 
 
 def checked(text):
@@ -308,55 +313,113 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
     assert loaded(text.format(1))[1].key(sys.modules[NAME].two) == second[1]
 
 
-def test_the_key_covers_any_folder_of_the_checker_and_the_libraries(tmp_path, monkeypatch):
-    monkeypatch.syspath_prepend(tmp_path)
-    keys = [VerdictCache(None).key(None)]
-    (tmp_path / "new").mkdir()
-    for name, text in (("new/a.py", "A = 0"), ("new/a.py", "A = 1"), ("numpy-9.dist-info", "")):
+@pytest.mark.parametrize(
+    ("line", "edited", "is_reached"),
+    [
+        ("", "part/runner.py", True),
+        ("", "part/__init__.py", True),
+        ("", "part/other.py", False),
+        ("", "far/a.py", False),
+        ("from {}.far.a import A", "far/a.py", True),
+        ("from {}.far.a import A", "far/__init__.py", True),
+        ("from {}.far.a import A", "far/imported_by_a.py", True),
+        ("from {}.far.a import b", "far/b.py", False),
+        ("import {}.far.a", "far/a.py", True),
+        ("def f():\n    from {}.far import a, b as c", "far/b.py", True),
+        ("from {}.far import (\n    a,  # (why)\n    b,\n)", "far/b.py", True),
+        ("import_module('{}.far.b')", "far/b.py", True),
+        ("", "far/ignored_by_a_model.py", True),
+    ],
+)
+def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached, tmp_path):
+    package = "malachi_model.checker"
+    files = {
+        edited: "",
+        "part/runner.py": line.format(package),
+        "part/model.py": f"from {package}.far.ignored_by_a_model import A\n_CACHE_IGNORES = ('A',)",
+        "far/a.py": f"from {package}.far import imported_by_a",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
-        keys.append(VerdictCache(None).key(None))
+    before = VerdictCache(None, runner=RUNNER).key(None)
 
-    assert len(set(keys)) == 4
+    (tmp_path / edited).write_text(f"{files[edited]}\n# A comment.")
+
+    assert (VerdictCache(None, runner=RUNNER).key(None) != before) is is_reached
+
+
+def files_in_the_key(runner):
+    return {*reached_sources(ROOT / "checker", runner.__name__)}
+
+
+@pytest.mark.parametrize(("runner", "others"), [(parallel_searches, ()), (proof_run, ("prove",))])
+def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others):
+    parts = {each.relative_to(ROOT / "checker").parts[0] for each in files_in_the_key(runner)}
+
+    assert {"search", "model", *others} <= parts
+    assert parts <= {"__init__.py", "support", "search", "model", "report", *others}
+
+
+def test_the_key_has_every_file_of_the_engines():
+    engines = {
+        *(ROOT / "checker/search/compiled").glob("*.py"),
+        *(ROOT / "checker/search" / f"{each}.py" for each in ("breadth_first", "progress")),
+        *(
+            ROOT / "checker/model" / f"{each}.py"
+            for each in ("cluster/searching", "sampling/campaign")
+        ),
+    }
+
+    assert engines - files_in_the_key(parallel_searches) == set()
+
+
+def test_the_key_changes_with_the_version_of_a_library(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    before = VerdictCache(None, runner=RUNNER).key(None)
+
+    (tmp_path / "numpy-9.dist-info").mkdir()
+
+    assert VerdictCache(None, runner=RUNNER).key(None) != before
 
 
 def test_the_key_stays_when_an_unrelated_package_is_installed(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
-    before = VerdictCache(None).key(None)
+    before = VerdictCache(None, runner=RUNNER).key(None)
 
     for name in ("six-1.16.0", "pytest-99", "numpydoc-1.8"):
         (tmp_path / f"{name}.dist-info").mkdir()
 
-    assert VerdictCache(None).key(None) == before
+    assert VerdictCache(None, runner=RUNNER).key(None) == before
 
 
 @pytest.mark.slow
 def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
-    root = Path(__file__).parents[2]
-    folders = ("invariants", "protocol", "prove", "search", "system", "world")
-    paths = [root / "spec", root / "reference", *(root / "checker" / each for each in folders)]
-    files = [
-        root / "checker/support/inputs.py",
-        *(file for each in paths for file in each.rglob("*.py")),
-    ]
+    files = files_in_the_key(parallel_searches) | files_in_the_key(proof_run)
+    for folder in ("spec", "reference", "checker/search", "checker/model", "checker/prove"):
+        assert (ROOT / folder).is_dir()
+        files.update((ROOT / folder).rglob("*.py"))
     imported = set()
     for node in (each for file in files for each in ast.walk(ast.parse(file.read_bytes()))):
         if isinstance(node, ast.Import):
             imported |= {each.name for each in node.names}
         elif isinstance(node, ast.ImportFrom):
+            assert node.level == 0, "the key does not follow relative imports"
             imported.add(node.module)
 
     foreign = {each.partition(".")[0] for each in imported} - sys.stdlib_module_names
     packages = {{"z3": "z3_solver"}.get(each, each) for each in foreign - {"malachi_model"}}
 
     assert "numpy" in packages
-    assert packages <= {*verdict_cache.LIBRARIES}
+    assert packages - {"click", "rich"} <= {*verdict_cache.LIBRARIES}  # these two only print
 
 
 def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, monkeypatch, golden):
-    (tmp_path / "a.py").touch()
+    (tmp_path / "part").mkdir()
+    (tmp_path / "part" / "runner.py").touch()
     monkeypatch.setattr(verdict_cache, "STARTED", 0)
 
-    golden("check", VerdictCache(None).write("key", "holds"))
+    golden("check", VerdictCache(None, runner=RUNNER).write("key", "holds"))
 
 
 def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):

@@ -83,7 +83,7 @@ class Searches(ExitStack):
         from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
 
         try:
-            return VerdictCache((model_of_scope, build_model), RULES)
+            return VerdictCache((model_of_scope, build_model), RULES, runner=__name__)
         except UnknownValueError as error:
             self._warn_uncached(str(error))
             return None

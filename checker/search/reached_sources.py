@@ -1,0 +1,56 @@
+"""Finds the source files of the checker that a module can reach through its imports.
+
+The cache hashes a model in memory, but not the code that searches it. It has the text of these
+files in its key instead. The imports are read from the text, so one inside a function counts too,
+whether or not it has run.
+"""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+PACKAGE = "malachi_model.checker"
+MENTION = re.compile(rb"(malachi_model\.checker\b[\w.]*)(?: import (\((?:#.*|[^)#])*|.*))?")
+"""A module's name, in an import or in a string, and the names that are imported from it."""
+
+
+def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
+    """Return the content of each file in the folder `checker` that `module` can reach.
+
+    A model may come from any file in the module's part of the checker, such as `model/`. Where such
+    a file keeps code out of the model's hash with `_CACHE_IGNORES`, it counts as reached as well.
+    Raises OSError.
+    """
+    files = dict(_modules_in(checker))
+    part = ".".join(module.split(".")[:3]) + "."
+    texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(part)}
+    waiting = [module, *(name for name, text in texts.items() if b"\n_CACHE_IGNORES" in text)]
+    found, seen = {}, {""}
+    while waiting:
+        name = waiting.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        waiting.append(name.rpartition(".")[0])  # Python runs a module's package first
+        if name in files:
+            text = found[files[name]] = texts.get(name) or files[name].read_bytes()
+            waiting += _mentioned_names(text)
+    return found
+
+
+def _modules_in(checker: Path) -> Iterator[tuple[str, Path]]:
+    """Yield the import name and the path of each module of the checker."""
+    for folder, _, names in os.walk(checker):
+        path = Path(folder)
+        package = ".".join((PACKAGE, *path.relative_to(checker).parts))
+        for name in names:
+            if name.endswith(".py") and not name.startswith("."):
+                yield f"{package}.{name.removesuffix('.py')}".removesuffix(".__init__"), path / name
+
+
+def _mentioned_names(text: bytes) -> Iterator[str]:
+    """Yield the dotted names in the checker that a text imports or names. Not all are modules."""
+    for module, imported in MENTION.findall(text):
+        yield module.decode()
+        yield from (b".".join((module, each)).decode() for each in re.findall(rb"\w+", imported))
