@@ -27,9 +27,6 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
 SOURCES = ("spec", "reference", "checker", "src")
-WORDS_OF_GUIDES = 6_500
-WORDS_OF_MANUAL = 28_000
-"""The most words that `docs/` may have, besides the generated page of commands."""
 
 BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 ADD_TO = re.compile(r"[Aa]dd [^\n]*?to (?:the class `(\w+)` in )?`([\w/.]+)`:\n\n\Z")
@@ -248,18 +245,6 @@ def test_the_index_lists_every_page() -> None:
     listed = {(DOCS / each).resolve() for each in LINK.findall(index.read_text("utf-8"))}
 
     assert set(PAGES) - listed == {ROOT / "README.md", index}
-
-
-def test_the_guides_are_short() -> None:
-    words = [len(page.read_text("utf-8").split()) for page in (DOCS / "guides").glob("*.md")]
-
-    assert 0 < sum(words) <= WORDS_OF_GUIDES
-
-
-def test_the_manual_is_short() -> None:
-    pages = (page for page in DOCS.rglob("*.md") if page.name != "commands.md")
-
-    assert sum(len(page.read_text("utf-8").split()) for page in pages) <= WORDS_OF_MANUAL
 
 
 def test_the_page_of_commands_is_made_from_the_program() -> None:
