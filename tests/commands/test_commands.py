@@ -465,12 +465,11 @@ def test_every_command_stands_where_it_is_said_to_and_has_help(
 
 @pytest.mark.slow
 def test_a_check_loads_no_other_command() -> None:
+    modules = {COMMANDS[name].partition(":")[0] for name in ("run", "prove")}
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"
         "run(['check', 'fencecore-1-1-1']);"
-        "names = [f'malachi_model.checker.commands.{each}' for each in"
-        " ('core.run_and_replay', 'proofs.prove')];"
-        "sys.exit(any(name in sys.modules for name in names))"
+        f"sys.exit(sorted({modules!r} & set(sys.modules)) or 0)"
     )
 
     done = subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False)

@@ -53,26 +53,31 @@ def name_of(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
-@pytest.mark.parametrize("path", modules(), ids=name_of)
-def test_a_module_imports_only_from_its_own_floor_or_below(path: Path) -> None:
-    floor = FLOORS.index(dotted(path).split(".")[0])
-
-    above = {name for name in imports(path) if FLOORS.index(name.split(".")[0]) > floor}
-
-    assert not above
+def is_in(name: str, package: str) -> bool:
+    return f"{name}.".startswith(f"{package}.")
 
 
-@pytest.mark.parametrize("path", modules(), ids=name_of)
-def test_the_reference_knows_no_law_and_the_search_knows_no_broker(path: Path) -> None:
-    banned = {
-        "reference": ("spec.laws",),
-        "checker.search": ("spec", "reference", "checker.model"),
-    }
-    mine = next((banned[floor] for floor in banned if dotted(path).startswith(floor)), ())
+@pytest.mark.parametrize(
+    ("package", "banned"),
+    [
+        ("spec", ("reference", "checker")),
+        ("reference", ("spec.laws", "checker")),
+        ("checker.search", ("spec", "reference", "checker.model")),
+    ],
+    ids=["spec", "reference", "search"],
+)
+def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> None:
+    inside = [path for path in modules() if is_in(dotted(path), package)]
 
-    found = {name for name in imports(path) if mine and name.startswith(mine)}
+    found = [
+        (name_of(path), name)
+        for path in inside
+        for name in imports(path)
+        if any(is_in(name, each) for each in banned)
+    ]
 
-    assert not found
+    assert {package, *banned} <= KNOWN
+    assert found == []
 
 
 def test_no_module_imports_itself_in_a_circle() -> None:
@@ -83,9 +88,8 @@ def test_no_module_imports_itself_in_a_circle() -> None:
     assert not circles
 
 
-@pytest.mark.parametrize("path", modules(), ids=name_of)
-def test_no_module_is_called_by_a_name_that_says_nothing(path: Path) -> None:
-    assert path.stem not in FORBIDDEN_NAMES
+def test_no_module_is_called_by_a_name_that_says_nothing() -> None:
+    assert [name_of(path) for path in modules() if path.stem in FORBIDDEN_NAMES] == []
 
 
 CORE = ("support", "search", "model", "report")

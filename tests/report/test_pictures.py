@@ -6,6 +6,7 @@ from itertools import permutations
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
+import networkx as nx
 import pytest
 from playwright.sync_api import sync_playwright
 
@@ -194,9 +195,12 @@ def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
 @pytest.mark.slow
 def test_imports_of_packages_point_down(made: tuple[GraphDrawing, ...]) -> None:
     (drawing,) = (each for each in made if each.name == "packages")
+    arrows = nx.DiGraph(each.split(" to ") for each in drawing.description[:-1].split("; "))
 
-    assert "malachi_model.checker.search to reference" not in drawing.description
-    assert "reference to spec" in drawing.description
+    assert nx.is_directed_acyclic_graph(arrows)
+    assert nx.descendants(arrows, "checker.search") == {"checker.support"}
+    assert nx.descendants(arrows, "reference") == {"spec"}
+    assert {"checker.search", "reference", "spec.laws"} <= nx.descendants(arrows, "checker.model")
 
 
 def test_a_merged_range_descends_from_both_halves() -> None:
