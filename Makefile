@@ -7,9 +7,10 @@ READY := .venv/.tools
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # Tests start hundreds of programs: without byte code, each would compile every edited module again.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
+# TESTS has further arguments for pytest, such as a folder, and CHECK has those for `check`.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check record test test-slow test-all mutants lint format bench clean
+.PHONY: help setup check record test test-slow test-long test-all mutants lint format bench clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -30,17 +31,20 @@ $(READY): $(PLAIN)
 	@touch $(PLAIN) $@
 
 check: $(PLAIN) ## search the default scopes: the main job
-	$(BIN)/malachi-model check
+	$(BIN)/malachi-model check $(CHECK)
 
 record: $(READY) ## after an edit that breaks nothing: write sizes, pictures, pages and golden text
 	$(BIN)/python -m tests.record $(STATES)
 	$(PYTEST) --update-golden
 
 test: $(READY) ## run the quick tests: every command, chapter and invariant
-	$(PYTEST) -m "not slow"
+	$(PYTEST) -m "not slow" $(TESTS)
 
-test-slow: $(READY) ## run only the slow tests: every defect and scope, other languages, the browser
-	$(PYTEST) -m slow
+test-slow: $(READY) ## run only the slow tests: samples of the sweeps, other languages, the browser
+	$(PYTEST) -m "slow and not long" $(TESTS)
+
+test-long: $(READY) ## run the rest of the sweeps: every defect, scope and seed
+	$(PYTEST) -m long $(TESTS)
 
 test-all: $(READY) ## run the quick tests, then the slow ones
 	$(MAKE) --no-print-directory test

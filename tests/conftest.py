@@ -13,9 +13,9 @@ from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.support import edits
 from tests.support import sharing
 from tests.support.ordering import rank_by_changes
-from tests.support.sampling import mark_slow_cases
+from tests.support.sampling import mark_cases
 
-pytest_plugins = ["pytester", "tests.support.golden_files"]
+pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.golden_files"]
 
 settings.register_profile(
     "steady",
@@ -68,7 +68,7 @@ def without_uncommitted_edits() -> Iterator[None]:
 def pytest_pycollect_makeitem():
     made = yield
     if isinstance(made, list):
-        mark_slow_cases(made)
+        mark_cases([each for each in made if isinstance(each, pytest.Item)])
     return made
 
 

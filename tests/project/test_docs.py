@@ -22,6 +22,8 @@ import pytest
 
 from malachi_model.checker.commands import manual
 from malachi_model.checker.commands.main import cli
+from malachi_model.checker.model.scopes.parallel_searches import SWITCH
+from malachi_model.checker.search.cache import FOLDER_VARIABLE
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -63,8 +65,20 @@ def typed(block: str) -> list[tuple[str, str]]:
 
 def is_shown(shown: str, printed: str) -> bool:
     """Whether a page shows what was printed."""
-    pattern = ".*".join(map(re.escape, shown.strip().split("...")))
-    return re.fullmatch(pattern, printed.strip(), re.DOTALL) is not None
+    pattern = "".join(
+        r"(?:.*\n)?" if line == "..." else ".*".join(map(re.escape, line.split("..."))) + r"\n"
+        for line in shown.strip().split("\n")
+    )
+    return re.fullmatch(pattern, f"{printed.strip()}\n", re.DOTALL) is not None
+
+
+@pytest.mark.parametrize(
+    ("printed", "is_same"),
+    [("a 1 b", True), ("waiting\na\nb\nmore", True), ("x a b", False), ("a b c", False)],
+)
+def test_a_line_of_dots_is_any_number_of_lines_even_none(printed: str, is_same: bool) -> None:
+    """Whether a command reports its progress depends on how fast the machine is."""
+    assert is_shown("...\na...b\n...\n", printed) is is_same
 
 
 @pytest.fixture
@@ -97,15 +111,24 @@ def append(text: str, file: Path, class_name: str | None) -> None:
     file.write_text("".join([*lines[:end], "\n", text, *lines[end:]]), "utf-8")
 
 
+def has_commands(page: Path) -> bool:
+    return any(kind == "console" for _, kind, _ in blocks_of(page))
+
+
+def page_with_marks(page: Path):
+    """A page that shows the default `check` runs after CI's cold one, and takes its verdicts."""
+    is_checking = "$ malachi-model check\n" in page.read_text("utf-8")
+    return pytest.param(page, id=name_of(page), marks=[pytest.mark.after_check] * is_checking)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "page",
-    [page for page in PAGES if any(kind == "console" for _, kind, _ in blocks_of(page))],
-    ids=name_of,
-)
-def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
+@pytest.mark.parametrize("page", [page_with_marks(each) for each in PAGES if has_commands(each)])
+def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path, request) -> None:
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
+    if request.node.get_closest_marker("after_check"):
+        environment[FOLDER_VARIABLE] = str(request.getfixturevalue("cache_of_check"))
+        del environment[SWITCH]
     for block in BLOCK.finditer(page.read_text("utf-8")):
         name, kind, text = block.groups()
         if added := ADD_TO.search(block.string, 0, block.start()):

@@ -1,21 +1,39 @@
-"""The mark `slow_except`, which keeps a few cases of a parametrised test in `make test`."""
+"""The marks that sort a sweep's cases into `make test`, `make test-slow` and `make test-long`."""
 
 import pytest
 
 
-def mark_slow_cases(cases):
-    """Mark the cases of one test function as slow, except those that its `slow_except` keeps.
+def mark_cases(cases):
+    """Mark the cases of one test function as its `slow_except` and `long_except` say.
 
-    `slow_except("D02", "D09")` keeps two cases by their ids. `slow_except(every=10)` keeps the
-    first case, the eleventh, and so on.
+    `slow_except("D02", "D09")` marks all cases as slow, except two with these ids.
+    `slow_except(every=10)` leaves out the first case, the eleventh, and so on. `long_except` takes
+    the same arguments, and also leaves out the cases that `slow_except` keeps quick. A long test
+    is always slow too.
     """
-    mark = cases[0].get_closest_marker("slow_except") if cases else None
-    if mark is None:
-        return
-    ids = [case.callspec.id for case in cases]
-    kept = mark.args or ids[:: mark.kwargs["every"]]
-    if unknown := sorted({*kept} - {*ids}):
-        pytest.fail(f"{cases[0].originalname} has no case {unknown[0]}: fix its slow_except")
-    for case in cases:
-        if case.callspec.id not in kept:
+    quick, sampled = kept_by(cases, "slow_except"), kept_by(cases, "long_except")
+    for at, case in enumerate(cases):
+        if sampled is not None and at not in sampled | (quick or set()):
+            case.add_marker(pytest.mark.long)
+        if case.get_closest_marker("long") or (quick is not None and at not in quick):
             case.add_marker(pytest.mark.slow)
+
+
+def kept_by(cases, name):
+    """Return the indexes of the cases that a mark keeps; None if the test lacks the mark."""
+    mark = cases[0].get_closest_marker(name) if cases else None
+    if mark is None:
+        return None
+    ids = [case.callspec.id for case in cases]
+    if unknown := sorted({*mark.args} - {*ids}):
+        pytest.fail(f"{cases[0].originalname} has no case {unknown[0]}: fix its {name}")
+    kept = {at for at, each in enumerate(ids) if each in mark.args}
+    if not mark.args or "every" in mark.kwargs:
+        kept.update(range(0, len(ids), mark.kwargs["every"]))
+    return kept
+
+
+def sample_and_sweep(name, sample, sweep):
+    """Parametrise a test by the value `sample` for CI, and by `sweep` for `make test-long`."""
+    whole = pytest.param(sweep, id="sweep", marks=pytest.mark.long)
+    return pytest.mark.parametrize(name, [pytest.param(sample, id="sample"), whole])

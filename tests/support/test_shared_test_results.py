@@ -1,4 +1,4 @@
-"""What makes `make test` quick hides nothing: shared results, and the mark `slow_except`."""
+"""What makes the tests quick hides nothing: shared results, and the marks that take samples."""
 
 import pytest
 
@@ -11,6 +11,7 @@ CASES = """
 import pytest
 
 @pytest.mark.slow_except({})
+{}
 @pytest.mark.parametrize("letter", "abcde")
 def test_it(letter):
     pass
@@ -44,11 +45,11 @@ def without_plugins(monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
 
 
-def selected(pytester, arguments, marks):
+def selected(pytester, arguments, marks, other_mark=""):
     """Return the letters of the cases that a selection by marks collects, and the exit code."""
     pytester.makeconftest(HOOK)
-    pytester.makeini("[pytest]\nmarkers =\n slow\n slow_except")
-    pytester.makepyfile(CASES.format(arguments))
+    pytester.makeini("[pytest]\nmarkers =\n slow\n slow_except\n long\n long_except")
+    pytester.makepyfile(CASES.format(arguments, other_mark))
     items, recorded = pytester.inline_genitems("-m", marks)
     (ended,) = recorded.getcalls("pytest_sessionfinish")
     return "".join(each.callspec.id for each in ended.session.items if each in items), recorded.ret
@@ -60,6 +61,20 @@ def selected(pytester, arguments, marks):
 def test_each_case_is_either_quick_or_slow(arguments, quick, slow, pytester):
     assert selected(pytester, arguments, "not slow") == (quick, pytest.ExitCode.OK)
     assert selected(pytester, arguments, "slow") == (slow, pytest.ExitCode.OK)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "slow", "long"), [("'d'", "d", "ace"), ("every=2", "ace", "d")]
+)
+def test_a_case_outside_both_samples_is_long(arguments, slow, long, pytester):
+    mark = f"@pytest.mark.long_except({arguments})"
+
+    found = [
+        selected(pytester, "'b'", marks, mark)[0]
+        for marks in ("not slow", "slow and not long", "long")
+    ]
+
+    assert found == ["b", slow, long]
 
 
 def test_keeping_a_case_that_does_not_exist_fails_the_run(pytester):

@@ -176,7 +176,7 @@ def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
     assert [old for old, new in moved.items() if new == "docs/index"] == []
 
 
-@pytest.mark.skipif(not shutil.which("actionlint"), reason="needs actionlint: see .ci/run")
+@pytest.mark.skipif(not shutil.which("actionlint"), reason="needs actionlint: see .ci/tools")
 def test_the_workflow_passes_actionlint_and_uploads_the_folder_that_it_builds():
     workflow = ROOT / ".github" / "workflows" / "site.yml"
 

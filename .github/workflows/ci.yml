@@ -1,0 +1,64 @@
+# Runs each part of .ci/run as a job of its own. The parts of `long` run once a week, or by hand.
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+    inputs:
+      long:
+        description: Run the parts of `long`, which take hours
+        type: boolean
+        default: false
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        env:
+          WHICH: ${{ (github.event_name == 'schedule' || inputs.long) && 'long' || '' }}
+        run: |
+          parts=$(.ci/run --list ${WHICH:+"$WHICH"} | sed 's/.*/"&"/' | paste -sd , -)
+          echo "parts=[$parts]" >>"$GITHUB_OUTPUT"
+
+  part:
+    name: ${{ matrix.part }}
+    needs: list
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ startsWith(matrix.part, 'long-') && 360 || 30 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # some tests read earlier commits
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+          cache: pip
+          cache-dependency-path: requirements.lock
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}

@@ -1,0 +1,178 @@
+"""`.ci/run` runs every test once, goes on after a failure, and says how to repeat it.
+
+It runs here in a folder where `make` and the other programs only note how they were called.
+"""
+
+import os
+import shlex
+import shutil
+import subprocess
+from argparse import ArgumentParser
+from collections import Counter
+from pathlib import Path
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+WORKFLOW = ROOT / ".github" / "workflows" / "ci.yml"
+STUB = """#!/bin/sh
+line="$(basename "$0") $*"
+printf '%s\\n' "$line" >> called
+if printf '%s\\n' "$line" | grep -qFf faults; then
+    file=$(printf '%s\\n' "$line" | sed -n 's/.*--list-failures=\\([^ ]*\\).*/\\1/p')
+    [ -z "$file" ] || echo tests/test_a.py::test_b > "$file"
+    exit 2
+fi
+"""
+KINDS = ("", "slow", "slow after_check", "slow long")
+"""The marks that a test can have."""
+
+
+@pytest.fixture
+def ci(tmp_path):
+    """Runs `.ci/run`. A program fails if its command line contains one of `faults`."""
+    for name in ("bin/make", ".venv/bin/malachi-model", ".ci/tools", ".ci/lowest", ".ci/elixir"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(STUB)
+        (tmp_path / name).chmod(0o755)
+    shutil.copy(ROOT / ".ci" / "run", tmp_path / ".ci")
+
+    def run(*arguments, faults=()):
+        (tmp_path / "faults").write_text("".join(f"{each}\n" for each in faults))
+        (tmp_path / "called").write_text("")
+        done = subprocess.run(
+            [tmp_path / ".ci" / "run", *arguments],
+            env=os.environ | {"PATH": f"{tmp_path / 'bin'}{os.pathsep}{os.environ['PATH']}"},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        done.called = (tmp_path / "called").read_text().splitlines()
+        return done
+
+    return run
+
+
+def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readme(ci):
+    done = ci()
+
+    begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
+    assert (done.returncode, begun) == (0, [*ci("--list").stdout.split(), "summary"])
+    targets = Counter(line.split()[1] for line in done.called if line.startswith("make "))
+    assert [targets[each] for each in ("lint", "test", "check")] == [1, 1, 1]
+    assert targets.keys().isdisjoint({"test-long", "mutants"})
+
+
+def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
+    faults = {"lint": "make lint", "standalone": "elixir", "observe": " tests/observe"}
+
+    done = ci(faults=faults.values())
+
+    summary = done.stdout.partition("== summary")[2].splitlines()
+    repeated = [line.rpartition(".ci/run ")[2] for line in summary if ".ci/run " in line]
+    assert (done.returncode, sorted(repeated)) == (1, sorted(faults))
+    assert summary.count("    .venv/bin/pytest tests/test_a.py::test_b") == 1
+    assert len(done.called) == len(ci().called)
+    assert [ci(part, faults=[fault]).returncode for part, fault in faults.items()] == [1, 1, 1]
+    assert ci("quick", "check", faults=faults.values()).returncode == 0
+
+
+def test_long_is_its_listed_parts_and_has_the_deep_check_and_the_mutants(ci):
+    done = ci("long")
+
+    begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
+    assert begun == [*ci("--list", "long").stdout.split(), "summary"]
+    assert {"make check CHECK=--deep", "make mutants"} <= {*done.called}
+
+
+def test_an_unknown_part_is_refused_before_anything_runs(ci):
+    done = ci("lint", "nothing")
+
+    assert (done.returncode, done.called) == (2, [])
+    assert "'nothing'" in done.stderr
+
+
+def selections(called):
+    """Yield what each call of make lets pytest select, by the recipes of the real Makefile."""
+    parser = ArgumentParser()
+    parser.add_argument("-m", dest="marks")
+    parser.add_argument("--ignore", action="append", default=[])
+    for line in (each for each in called if each.startswith("make test")):
+        recipe = subprocess.run(
+            ["make", "--dry-run", "--assume-old=.venv/.tools", *line.split(maxsplit=2)[1:]],  # noqa: S607
+            cwd=ROOT,
+            env={"PATH": os.environ["PATH"]},
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        found, rest = parser.parse_known_args(shlex.split(recipe.stdout.partition("pytest")[2]))
+        found.paths = [each for each in rest if each.startswith("tests")] or ["tests"]
+        yield found
+
+
+def is_selected(selection, file, marks):
+    values = {name: name in marks.split() for name in ("slow", "long", "after_check")}
+    return (
+        any(map(file.is_relative_to, selection.paths))
+        and not any(map(file.is_relative_to, selection.ignore))
+        and eval(selection.marks, values)  # noqa: S307 - pytest's expressions are Python's
+    )
+
+
+@pytest.mark.parametrize("marks", KINDS)
+def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
+    folders = {each.parent.relative_to(ROOT) for each in ROOT.glob("tests/**/test_*.py")}
+    folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
+    if "after_check" in marks:
+        folders = {Path("tests/project")}  # the mark is refused anywhere else
+    default, long = (list(selections(ci(*words).called)) for words in ((), ("long",)))
+
+    counts = {
+        tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in (default, long))
+        for folder in folders
+    }
+
+    assert counts == {(0, 1) if "long" in marks else (1, 0)}
+    assert all((ROOT / path).is_dir() for each in default + long for path in each.paths)
+
+
+@pytest.mark.slow
+def test_pytest_lists_its_failures_so_that_a_shell_can_repeat_them(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makepyfile(
+        test_a="import pytest\n@pytest.mark.parametrize('it', ['', 'a - $b'])\n"
+        "def test_fails(it): assert not it\ndef test_errs(missing): pass"
+    )
+
+    pytester.runpytest("-p", "tests.support.ci_options", "--list-failures=failed")
+
+    listed = shlex.split((pytester.path / "failed").read_text())
+    assert listed == ["test_a.py::test_errs", "test_a.py::test_fails[a - $b]"]
+
+
+@pytest.mark.parametrize("which", ["", "long"])
+def test_the_matrix_of_the_workflow_is_the_list_of_parts(which, ci, tmp_path):
+    step = yaml.safe_load(WORKFLOW.read_text("utf-8"))["jobs"]["list"]["steps"][-1]
+    variables = os.environ | {"WHICH": which, "GITHUB_OUTPUT": "output"}
+
+    subprocess.run(["bash", "-ec", step["run"]], cwd=tmp_path, env=variables, check=True)  # noqa: S607
+
+    listed = yaml.safe_load((tmp_path / "output").read_text().removeprefix("parts="))
+    assert listed == ci("--list", *which.split()).stdout.split()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "command",
+    [("actionlint", WORKFLOW), ("shellcheck", *(ROOT / ".ci").iterdir())],
+    ids=lambda it: it[0],
+)
+def test_the_linters_find_nothing_in_the_workflow_and_the_scripts(command):
+    if shutil.which(command[0]) is None:
+        pytest.skip(f"{command[0]} is not installed: see .ci/tools")
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert (done.returncode, done.stdout) == (0, "")
