@@ -5,7 +5,6 @@ import shlex
 import signal
 import subprocess
 import tomllib
-from importlib.metadata import version
 
 import pytest
 
@@ -142,7 +141,7 @@ def test_the_extra_pytest_makes_a_test_of_a_scenario(there, tmp_path):
 def test_the_version_is_that_of_the_wheel(there):
     done = there(PLAIN, "malachi-model", "--version")
 
-    assert done.stdout == f"malachi-model {version('malachi-model')}\n"
+    assert done.stdout == f"malachi-model {PROJECT['version']}\n"
 
 
 @pytest.mark.parametrize("words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",)])
