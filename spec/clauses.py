@@ -42,7 +42,7 @@ def clauses() -> tuple[Clause, ...]:
 
 def page(name: str) -> str:
     """Return the text of a page: a chapter, or `index`."""
-    return files("malachi_model.spec").joinpath(f"{name}.md").read_text(encoding="utf-8")
+    return files("malachi_model.spec").joinpath(f"{name}.md").read_text(encoding="utf-8-sig")
 
 
 def clauses_of(chapter: str, text: str) -> tuple[Clause, ...]:

@@ -60,7 +60,7 @@ def without_random_runs() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def without_uncommitted_edits() -> Iterator[None]:
     """A `check` in this process prints the same, whatever the developer has not yet committed."""
-    with patch.object(edits, "since_last_commit", list):
+    with patch.object(edits, "edited_definitions", list):
         yield
 
 

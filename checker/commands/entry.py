@@ -20,6 +20,9 @@ def main() -> None:
         from malachi_model.checker.support.processes import install_handlers  # noqa: PLC0415
 
         install_handlers()
+        from malachi_model.checker.support.supervision import supervise_rules  # noqa: PLC0415
+
+        supervise_rules()
         from malachi_model.checker.commands.main import run  # noqa: PLC0415
 
         code = run(sys.argv[1:])

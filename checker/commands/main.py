@@ -10,8 +10,9 @@ import click
 
 from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
 from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
-from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, worst
 from malachi_model.checker.support.output import complain, flush_streams
+from malachi_model.checker.support.report_files import ReportFiles
 
 STRIPS_DOCSTRINGS = 2
 """The optimisation level at which Python removes docstrings. The invariants need theirs."""
@@ -101,8 +102,11 @@ COMMON = frozenset(
 
 COMMANDS = {name: f"{__package__}.{PLACES[name]}" for group in GROUPS.values() for name in group}
 """The import path of every command, by name."""
-OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
-"""The commands that warn if they are run in a checkout, but use another installed copy."""
+OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
+"""The commands that may run in a checkout whose model differs from this program's.
+
+`compare` loads the checkout's own rules, and `schema` uses none.
+"""
 
 
 @click.group(
@@ -130,12 +134,12 @@ def cli() -> None:
 
     Start with `malachi-model check` or `malachi-model explore`. Each command has its own --help.
     """
-    if click.get_current_context().invoked_subcommand in OF_MODELS and (
-        edit := ignored_edited_file()
-    ):
-        complain(
-            f"{edit} is not what runs: this command is installed from {INSTALLED}."
-            " To use this checkout, run `make setup` in it, and then its .venv/bin/malachi-model"
+    is_free = click.get_current_context().invoked_subcommand in OF_ANY_CHECKOUT
+    if not is_free and (edit := ignored_edited_file()):
+        raise CommandError(
+            f"{edit} is not what would run: this command is installed from {INSTALLED}."
+            " To use this checkout, run `make setup` in it, and then its .venv/bin/malachi-model."
+            " To use the installed copy, leave the checkout"
         )
 
 
@@ -172,14 +176,22 @@ def run_command(arguments: Sequence[str]) -> Exit:
     if sys.flags.optimize >= STRIPS_DOCSTRINGS:
         complain("PYTHONOPTIMIZE=2 strips the sentences of the invariants: unset it")
         return Exit.USAGE
+    reports = ReportFiles(arguments)
     try:
+        reports.outdate()
         with cli.make_context(PROGRAM, list(arguments)) as context:
             return Exit(cli.invoke(context) or Exit.OK)
     except click.exceptions.Exit as end:
         return Exit(end.exit_code)
-    except (Exception, KeyboardInterrupt) as error:
-        line, code = error_line(error)
-        if code is Exit.INTERNAL and os.environ.get("MALACHI_MODEL_DEBUG"):
+    except BaseException as error:  # also SystemExit: a rule must not choose the exit code
+        from malachi_model.checker.support.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
+
+        report = error_report(error)
+        is_unexpected = report.code is Exit.INTERNAL or report.rule is not None
+        reports.record_error(report.text, may_create=is_unexpected or "check" in arguments[:1])
+        if is_unexpected and os.environ.get("MALACHI_MODEL_DEBUG"):
+            if isinstance(error, SystemExit):
+                raise RuntimeError(report.line) from error
             raise
-        complain(line, error.details if isinstance(error, CommandError) else ())
-        return code
+        show_error(report)
+        return report.code

@@ -96,7 +96,7 @@ def _modules_with(words: str, *folders: str) -> list[Path]:
 @cache
 def _read_modules(folder: str) -> list[tuple[Path, str]]:
     """Return each Python file under a folder with its text."""
-    return [(page, page.read_text("utf-8")) for page in python_files(ROOT, folder)]
+    return [(page, page.read_text("utf-8-sig")) for page in python_files(ROOT, folder)]
 
 
 @cache
@@ -168,7 +168,9 @@ def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
 def citations_in_file(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
     """Return the file's module, classes and functions that cite clauses, each with the ids."""
     return tuple(
-        (place, ids) for place, ids in _definitions_with_ids(page.read_text("utf-8"), file) if ids
+        (place, ids)
+        for place, ids in _definitions_with_ids(page.read_text("utf-8-sig"), file)
+        if ids
     )
 
 
@@ -204,6 +206,6 @@ def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
     for folder in FOLDERS:
         for page in sorted((root / folder).rglob("*")):
             if page.suffix in {".py", ".json", ".md", ".toml", ".html"}:
-                for each in ID.findall(page.read_text("utf-8")):
+                for each in ID.findall(page.read_text("utf-8-sig")):
                     found.setdefault(each, relative_path(page, root))
     return found

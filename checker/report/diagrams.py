@@ -287,7 +287,7 @@ def transitive_reduction(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
 
 def imported_packages(root: Path, page: Path) -> Iterator[str]:
     """Yield each package of the project that a module names in a `from ... import`."""
-    for node in ast.walk(ast.parse(page.read_text("utf-8"))):
+    for node in ast.walk(ast.parse(page.read_text("utf-8-sig"))):
         if isinstance(node, ast.ImportFrom) and node.module:
             words = tuple(node.module.removeprefix("malachi_model.").split("."))
             if words[0] in LAYERS:

@@ -1,4 +1,4 @@
-"""Finds the first step of a counterexample that the functions of the last commit do not take."""
+"""Finds the first step of a counterexample that the functions before an edit do not take."""
 
 import sys
 from collections.abc import Collection, Iterator, Mapping
@@ -21,10 +21,12 @@ class Effect(NamedTuple):
     """Its number, from 1."""
     functions: tuple[str, ...]
     """The edited functions that run in it."""
+    base: str
+    """The name of the commit that it differs from."""
 
 
 def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect | None:
-    """Replay a trace with the last commit's code, and return the first step that differs.
+    """Replay a trace with the base commit's code, and return the first step that differs.
 
     A step differs if that code does not lead to its label and state. The last one also differs if
     that code keeps the invariant. None if no step differs, or if the old code does not run with the
@@ -41,7 +43,7 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
                 if not is_move_possible(model, before, move) or (
                     is_last and _keeps_invariant(model, trace, before)
                 ):
-                    return Effect(number, tuple(called))
+                    return Effect(number, tuple(called), next(iter(edits)).base.name)
             before = move.parts
     return None
 

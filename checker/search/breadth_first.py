@@ -21,7 +21,8 @@ from malachi_model.checker.search.report import (
     collector_paused,
 )
 from malachi_model.checker.search.tables import Entries, Row, StepViolation, Tables
-from malachi_model.checker.search.traces import first_move, trace_through
+from malachi_model.checker.search.traces import first_move, note_run, trace_through
+from malachi_model.checker.support.errors import ModelError
 
 
 class Search:
@@ -98,7 +99,11 @@ class Search:
                 return False
             self._report_progress(layer_end)
             for ordinal in range(start, min(start + STATES_BETWEEN_LOOKS, layer_end)):
-                self._expand(ordinal, *origins[ordinal - self.layers[-1]])
+                try:
+                    self._expand(ordinal, *origins[ordinal - self.layers[-1]])
+                except ModelError as error:
+                    note_run(error, self.tables, self.path_to(ordinal))
+                    raise
         return True
 
     def _step_outcomes(self, ordinal: int, inherited: Entries, origin: int) -> Entries:

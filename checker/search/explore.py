@@ -6,6 +6,7 @@ PLAIN_STATES continues in machine code; verdict, counts and traces are the same.
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
@@ -19,7 +20,7 @@ from malachi_model.checker.search.checkpoints import (
     read_rows,
 )
 from malachi_model.checker.search.evaluation import SearchSize, finish_and_report
-from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.model import Law, Model
 from malachi_model.checker.search.report import (
     Limits,
     ProgressFun,
@@ -28,7 +29,14 @@ from malachi_model.checker.search.report import (
     llvmlite_error,
 )
 from malachi_model.checker.search.symmetry import SymmetricSearch
-from malachi_model.checker.support.errors import CheckpointError, ModelError, NoMachineCodeError
+from malachi_model.checker.search.traces import failed_run
+from malachi_model.checker.support.errors import (
+    CheckpointError,
+    FailedRun,
+    InternalError,
+    ModelError,
+    NoMachineCodeError,
+)
 
 if TYPE_CHECKING:
     from malachi_model.checker.search.compiled.search import Compiled
@@ -97,7 +105,31 @@ def search(
     if options.reduction and options.warn is not None:
         options.warn(f"{model.name}: there is no partial order reduction: all states are searched")
     with collector_paused():
-        return _search_and_free(model, limits, options)
+        try:
+            return _search_and_free(model, limits, options)
+        except ModelError as error:
+            error.run = error.run or _search_failed_run(model, error, max_seconds)
+            raise
+
+
+def _search_failed_run(
+    model: Model, error: ModelError, max_seconds: float | None
+) -> FailedRun | None:
+    """Return a shortest run to the values on which a step raised; None if they are unknown.
+
+    This serves the engines that look at many states at once. They search again, for a violation
+    of the invariant that those values never occur, and so stop just before the error.
+    """
+    step = next((each for each in model.steps if each.name == error.step), None)
+    if step is None or (arguments := error.arguments) is None:
+        return None
+    never = Law("no_error", "", "", step.reads, lambda *values: values != arguments)
+    with suppress(ModelError, InternalError):
+        probe = replace(model, laws=(never,), own_search=None)
+        trace = _search_and_free(probe, Limits(max_seconds=max_seconds), Options()).trace
+        if trace is not None and trace.law.name == never.name:
+            return failed_run(model, (each.label for each in trace.moves), error)
+    return None
 
 
 def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:

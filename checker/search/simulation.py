@@ -8,6 +8,7 @@ is shrunk to a short one.
 import random
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
@@ -22,7 +23,13 @@ from malachi_model.checker.search.tables import (
     Update,
     apply_update,
 )
-from malachi_model.checker.search.traces import confirm_dead_end, confirm_violation, trace_of_moves
+from malachi_model.checker.search.traces import (
+    confirm_dead_end,
+    confirm_violation,
+    failed_run,
+    trace_of_moves,
+)
+from malachi_model.checker.support.errors import ModelError
 
 Broken = Law | StepLaw | Accepting
 
@@ -307,7 +314,13 @@ class _RandomWalker:
     def walk(self, draws: random.Random) -> FailingWalk | None:
         """Take one random walk, and return the violation that it found, or None."""
         run = list[Choice]()
-        found = self._walk_to_violation(draws, run)
+        try:
+            found = self._walk_to_violation(draws, run)
+        except ModelError as error:
+            with suppress(ModelError):  # a rule that is not deterministic has no such run
+                moves = trace_of_moves(self._model, run, LawReport("", "", "", "broken")).moves
+                error.run = failed_run(self._model, (each.label for each in moves), error)
+            raise
         self._longest = max(self._longest, run, key=len)
         return found
 

@@ -1,5 +1,6 @@
 """Finds the installed sources, and the git checkout in which the user is working."""
 
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -8,6 +9,10 @@ SCOPED = tuple(f"checker/model/{each}" for each in ("mechanisms", "scopes", "def
 """The folders of the scopes, with their steps, defects and findings."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
+CHECKED = ("spec", "reference", "checker/model")
+"""The source folders on which a verdict about the protocol depends."""
+DATA = (".py", ".toml", ".md", ".txt")
+"""The suffixes of their code, scopes, chapters and recorded numbers."""
 INSTALLED = Path(__file__).resolve().parents[2]
 
 
@@ -20,7 +25,9 @@ def has_sources(folder: Path) -> bool:
 
 def working_copy() -> Path:
     """Return the checkout that contains the current folder, or else the installed package."""
-    return next(filter(has_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
+    with suppress(OSError):  # the current folder may have been deleted
+        return next(filter(has_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
+    return INSTALLED
 
 
 def ignored_edited_file() -> Path | None:
@@ -28,14 +35,33 @@ def ignored_edited_file() -> Path | None:
 
     This process runs the installed copy, so it ignores the user's edits to that file.
     """
-    with suppress(OSError):
-        root = working_copy()
-        patterns = [f"{each}/**/*.{end}" for each in MODELLED for end in ("py", "toml")]
-        for path in sorted(p for each in patterns if root != INSTALLED for p in root.glob(each)):
-            own = INSTALLED / path.relative_to(root)
-            if not own.is_file() or own.read_bytes() != path.read_bytes():
-                return path
+    return differing_file(working_copy())
+
+
+def differing_file(root: Path) -> Path | None:
+    """Return a file that makes a checkout's model differ from the installed one, or None.
+
+    It may be changed, added or removed. Line endings do not count.
+    """
+    if root.resolve() == INSTALLED:
+        return None
+    names = {it.relative_to(INSTALLED) for it in _model_files(INSTALLED, DATA)}
+    names |= {it.relative_to(root) for it in _model_files(root, (".py",))}
+    for name in sorted(names):
+        try:
+            if (root / name).read_bytes().splitlines() != (
+                INSTALLED / name
+            ).read_bytes().splitlines():
+                return root / name
+        except OSError:
+            return root / name
     return None
+
+
+def _model_files(root: Path, suffixes: tuple[str, ...]) -> Iterator[Path]:
+    """Yield the files of `CHECKED` with these suffixes, apart from the hidden ones of editors."""
+    for folder in CHECKED:
+        yield from (each for each in (root / folder).rglob("[!.]*") if each.suffix in suffixes)
 
 
 def path_in_model(file: str) -> str | None:

@@ -1,9 +1,12 @@
-"""Writes the two formats that CI systems read: JUnit XML and GitHub annotations."""
+"""Writes the formats that CI systems read: JUnit XML, GitHub annotations and Markdown."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from io import BytesIO
 
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
+
+from malachi_model.checker.support.wording import printable
 
 Result = Error | Failure | Skipped
 IN_MESSAGE = {ord(each): f"%{ord(each):02X}" for each in "%\r\n"}
@@ -24,6 +27,13 @@ def junit_case(name: str, group: str, *results: Result, seconds: float | None = 
     return case
 
 
+def junit_error_suite(text: str) -> dict[str, list[TestCase]]:
+    """Return the test suite that shows the error, in `text`, with which a command ended."""
+    lines = [printable(each) for each in text.split("\n")]
+    error = junit_failure(lines[0], "error/command", "\n".join(lines))
+    return {"malachi-model": [junit_case("the command finishes", "malachi-model", error)]}
+
+
 def junit_xml(
     suites: Mapping[str, list[TestCase]], *properties: tuple[str, str], is_strict: bool = False
 ) -> str:
@@ -39,6 +49,7 @@ def junit_xml(
         xml.write(written, pretty=True)
         return written.getvalue().decode()
     xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
+    del xml._elem.attrib["skipped"]  # noqa: SLF001 - the schema has it only for a suite
     return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
 
 
@@ -46,3 +57,9 @@ def github_annotation(level: str, message: str, **properties: object) -> str:
     """Return the line with which GitHub Actions shows an `error` or a `warning`."""
     said = (f"{name}={str(each).translate(IN_PROPERTY)}" for name, each in properties.items())
     return f"::{level} {','.join(said)}::{message.translate(IN_MESSAGE)}"
+
+
+def code_block(text: str) -> Iterator[str]:
+    """Yield the lines of a Markdown block that shows any text as it is."""
+    fence = "`" * max([3, *(len(each) + 1 for each in re.findall("`+", text))])
+    yield from (f"{fence}text", *map(printable, text.split("\n")), fence)

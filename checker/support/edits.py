@@ -1,8 +1,7 @@
-"""Finds the definitions of the model that differ from the last commit, and runs their old code."""
+"""Finds the definitions of the model that differ from a base commit, and runs their old code."""
 
 import ast
-import subprocess
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
 from inspect import unwrap
@@ -10,40 +9,74 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
+from malachi_model.checker.support.bases import LAST_COMMIT, Base, bases, git
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.definitions import Definition, definitions, parse_stripped
 
 WATCHED = ("spec/*.py", "reference/*.py", "checker/model/*.py")
 """The files in which edits are looked for, as patterns of git: `*` also matches folders."""
+MOST = 4
+"""The most edits that a sentence names."""
+HEAD = Base(INSTALLED, "HEAD", LAST_COMMIT)
 
 
 class Edit(NamedTuple):
-    """A function, class or constant that was changed, added or removed since the last commit."""
+    """A function, class or constant that was changed, added or removed since a commit."""
 
     name: str
     path: str
     line: int
     """The first line of it that differs."""
+    base: Base = HEAD
+
+    @property
+    def is_rule(self) -> bool:
+        """Whether it is in the reference."""
+        return self.path.startswith("reference/")
+
+    def as_json(self) -> dict[str, object]:
+        """Return its entry in a JSON report."""
+        return {"name": self.name, "file": self.path, "line": self.line, "since": self.base.name}
 
 
-def _git(*arguments: str) -> str:
-    """Return the output of git in this program's source folder, or an empty string if it fails."""
-    with suppress(OSError, subprocess.CalledProcessError):
-        command = ["git", "--no-optional-locks", "-C", str(INSTALLED), *arguments]
-        done = subprocess.run(command, capture_output=True, check=True)  # noqa: S603 - no shell
-        return done.stdout.decode(errors="replace")
-    return ""
+def edited_definitions() -> list[Edit]:
+    """Return the edits of this program's sources since the first of `bases` that differs.
+
+    Rules come before edits of the model and the specification, and uncommitted files first.
+    """
+    for base in bases():
+        if found := list(_edits_since(base)):
+            recent = _changed_files(base._replace(commit="HEAD"))
+            return sorted(found, key=lambda each: (not each.is_rule, each.path not in recent))
+    return []
 
 
-def since_last_commit() -> list[Edit]:
-    """Return the uncommitted edits in this program's tracked sources, except deleted files."""
-    paths = _git("diff", "--name-only", "--relative", "-z", "HEAD", "--", *WATCHED).split("\0")
-    found: list[Edit] = []
-    for path in filter(None, paths):
+def _changed_files(base: Base) -> list[str]:
+    """Return the watched files that differ from a commit, or are new."""
+    changed = git(base.root, "diff", "--name-only", "--relative", "-z", base.commit, "--", *WATCHED)
+    new = git(base.root, "ls-files", "--others", "--exclude-standard", "-z", "--", *WATCHED)
+    return [each for each in (changed + new).split("\0") if each]
+
+
+def _edits_since(base: Base) -> Iterator[Edit]:
+    """Yield the edits since a commit, except those of deleted files."""
+    for path in _changed_files(base):
         with suppress(OSError, SyntaxError, ValueError):  # a deleted file, or one that is not used
-            new = (INSTALLED / path).read_text("utf-8")
-            found += edits_between(path, _git("show", f"HEAD:./{path}"), new)
-    return found
+            new = (base.root / path).read_text("utf-8-sig")
+            found = edits_between(path, base.text_of(path), new)
+            yield from (each._replace(base=base) for each in found)
+
+
+def ranked(edits: Sequence[Edit], first: Collection[str]) -> list[Edit]:
+    """Return the edits, beginning with those whose names are in `first`."""
+    return sorted(edits, key=lambda each: each.name not in first)
+
+
+def edits_sentence(edits: Sequence[Edit], first: Collection[str] = ()) -> str:
+    """Return a sentence that names some edits with their places, beginning with `first`."""
+    places = [f"{each.name} ({each.path}:{each.line})" for each in ranked(edits, first)[:MOST]]
+    rest = f" and {len(edits) - MOST} more" if edits[MOST:] else ""
+    return f"Edited since {edits[0].base.name}: {', '.join(places)}{rest}"
 
 
 def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
@@ -73,18 +106,20 @@ def _stripped_definitions(source: str) -> dict[str, Definition]:
 
 @contextmanager
 def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
-    """Give the edited functions their code of the last commit, inside the `with` block.
+    """Give the edited functions the code of their base commit, inside the `with` block.
 
     Yields their names, keyed by that code. A function stays the same object, so all who hold it
     run the old code. What was removed from its module is put back. Other edits stay in force.
     """
     names: dict[CodeType, str] = {}
     with ExitStack() as undo:
-        for path in dict.fromkeys(each.path for each in edits):
+        for path, base in {each.path: each.base for each in edits}.items():
+            if not (source := base.text_of(path)):
+                continue
             dotted = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             module = import_module(f"malachi_model.{dotted}")
             edited = {each.name for each in edits if each.path == path}
-            for name, old in _stripped_definitions(_git("show", f"HEAD:./{path}")).items():
+            for name, old in _stripped_definitions(source).items():
                 if name.isidentifier() and not hasattr(module, name):
                     setattr(module, name, _run_definition(old.node, module)[name])
                     undo.callback(delattr, module, name)

@@ -1,15 +1,15 @@
 """Exit codes, and one-line error messages that tell the user what to do."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from enum import IntEnum
 
 import click
 
 from malachi_model.checker.support import errors
-from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import CheckpointError, InternalError, ModelError
 from malachi_model.checker.support.processes import INTERRUPTED, WorkerDiedError
+from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import DataFileError, unknown
 
 
@@ -87,30 +87,8 @@ def error_line(error: BaseException) -> tuple[str, Exit]:
         case MemoryError():
             return "out of memory: give it more, or a smaller scope", Exit.UNFINISHED
         case _:
-            said = model_error_line(error)
-            return (said, Exit.USAGE) if said else (internal_error_line(error), Exit.INTERNAL)
-
-
-def model_error_line(error: BaseException) -> str | None:
-    """Return a message that locates an error in the model's source, or None if it is elsewhere.
-
-    This covers a model that fails to import, and a rule or an invariant that raises.
-    """
-    from traceback import extract_tb  # noqa: PLC0415 - slow to import, and rare
-
-    places: Sequence[tuple[str, int | None]] = ()
-    said, frames = str(error), extract_tb(error.__traceback__)
-    if isinstance(error, ModelError):
-        places = error.places
-    elif isinstance(error, SyntaxError):
-        places, said = [(error.filename or "", error.lineno)], f"no valid Python: {error.msg}"
-    elif not isinstance(error, ModuleNotFoundError) and any(
-        at.name == "<module>" and path_in_model(at.filename) for at in frames
-    ):
-        places = [(at.filename, at.lineno) for at in frames]
-        said = f"the import raises {type(error).__name__}: {error}"
-    own = [f"{path}:{line}: {said}" for file, line in places if (path := path_in_model(file))]
-    return " ".join(own[-1].split()) if own else None
+            rule = as_rule_error(error)
+            return (str(rule), Exit.USAGE) if rule else (internal_error_line(error), Exit.INTERNAL)
 
 
 def internal_error_line(error: BaseException) -> str:

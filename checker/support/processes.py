@@ -10,12 +10,16 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from io import TextIOWrapper
 from itertools import islice
 from selectors import EVENT_READ, DefaultSelector
 from types import FrameType
 from typing import Generic, Self, TypeVar
 
 from malachi_model.checker.support.cgroups import cpu_quotas
+from malachi_model.checker.support.errors import EndlessRuleError, ModelError
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.watchdog import WATCHDOG
 
 STARTED = time.time() - time.process_time()
 """The approximate start time of this process; a command imports this module very early."""
@@ -34,7 +38,7 @@ def handle_signal(_number: int, _frame: FrameType | None) -> None:
         return
     REQUEST.is_made = True
     if not REQUEST.listeners:
-        raise KeyboardInterrupt
+        raise EndlessRuleError if WATCHDOG.is_rule_stuck() else KeyboardInterrupt
 
 
 def install_handlers() -> None:
@@ -141,14 +145,26 @@ def _run_worker(
     """Run the tasks, write each (index, result or exception) to `pipe`, and end the process."""
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        WATCHDOG.resume()
+        for each in (sys.stdout, sys.stderr):
+            if isinstance(each, TextIOWrapper):
+                each.reconfigure(line_buffering=True)  # a worker is killed, and flushes nothing
         for index, task in zip(places, tasks, strict=True):
             try:
                 answer: object = work(task)
             except BaseException as error:  # noqa: BLE001 - it is raised where somebody hears it
-                answer = error
+                answer = _portable(error)
             pickle.dump((index, answer), stream)
             stream.flush()
     os._exit(0)
+
+
+def _portable(error: BaseException) -> BaseException:
+    """Return the exception to send to the parent. A rule's is located first, by its traceback."""
+    sent = as_rule_error(error) or error
+    if isinstance(sent, ModelError):
+        sent.arguments = None
+    return sent
 
 
 def _collect_results(

@@ -24,6 +24,7 @@ from tests.support.search_models import below, counters
 
 WRITING, REFRESHING = "moves", "overlap"
 ROLLING, SCOPES = "reference/rolling.py", "checker/model/scopes/scopes.toml"
+LAYERS = "checker/model/scopes/layers.txt"
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
@@ -163,6 +164,7 @@ def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_re
     with (
         copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", line)),
         copy.edited(SCOPES, (copy.root / SCOPES).read_text()),
+        copy.edited(LAYERS, (copy.root / LAYERS).read_text()),
     ):
         changed = copy.run("check", WRITING)
         copy.run("check", WRITING, "--record")
@@ -380,12 +382,12 @@ def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, golden):
     with copy.edited(ROLLING, text):
         done = copy.run("check", WRITING, REFRESHING, "--workers", "2")
 
-    (told,) = done.stderr.splitlines()
+    told = done.stderr.splitlines()[0]
     assert done.returncode == Exit.USAGE
     golden("check", told, ROLLING, at)
 
 
-def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
+def test_a_checkout_whose_rules_are_not_those_that_run_is_refused(
     copy, monkeypatch, capsys, golden
 ):
     monkeypatch.chdir(copy.root / "reference")
@@ -393,7 +395,7 @@ def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
     assert (run(command), capsys.readouterr().err) == (Exit.OK, "")
 
     with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")):
-        run(command)
+        assert run(command) == Exit.USAGE
 
     golden("check", capsys.readouterr().err, copy.root / ROLLING)
 

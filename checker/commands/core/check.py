@@ -1,16 +1,22 @@
 """`malachi-model check`: searches scopes, and checks every invariant in every state."""
 
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.options import FILE, seconds
-from malachi_model.checker.model.scopes.scope_types import Level
-from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.support.checkouts import INSTALLED, working_copy
+from malachi_model.checker.support.exits import CommandError, Exit, worst
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.watchdog import WATCHDOG
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.check_run import CheckRun
 
 
 @click.command()
@@ -129,6 +135,12 @@ def check(
         from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - as above
 
     given["workers"] = given["workers"] or cores()
+    WATCHDOG.limit(max_seconds)
+    if is_recording and working_copy().resolve() != INSTALLED:
+        raise CommandError(
+            f"--record would write to {INSTALLED}, and not to this checkout:"
+            " run `make setup` in it, and then its .venv/bin/malachi-model"
+        )
     chosen = check_run.scopes_named(names, level or Level.QUICK)
     if level is not None and names:
         raise click.UsageError(f"--{level} chooses the scopes itself: leave out {names[0]}")
@@ -170,24 +182,37 @@ def check(
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
     run.seeds = range(0) if is_limited else check_run.seeds_for(level or Level.QUICK, repairs)
     chosen = run.claim_share(chosen)
+    return search_and_report(run, chosen, shard, junit, markdown)
+
+
+def search_and_report(
+    run: "CheckRun",
+    chosen: Sequence[Scope],
+    shard: Shard | None,
+    junit: Path | None,
+    markdown: Path | None,
+) -> Exit:
+    """Do the searches and print the report. The files for CI are written even after an error."""
     try:
         run.search_all(chosen)
-    except BaseException:
-        run.exits.append(Exit.UNFINISHED)  # the files must not show a pass, or an earlier run
+    except BaseException as error:
+        if run.note_error(error).rule is not None and run.form == "json":
+            run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
         raise
     else:
         run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
     finally:
         if junit is not None or markdown is not None:
-            from malachi_model.checker.commands.core.check_ci import write_ci_reports  # noqa: PLC0415 - slow to import
+            from malachi_model.checker.commands.core.check_ci import Results, write_ci_reports  # noqa: PLC0415 - slow to import
 
             word = (
                 f"{run.display_verdict} in {shard}, a part of the check"
                 if shard
                 else run.display_verdict
             )
-            results = run.reports, run.expected, run.unsearched(chosen)
-            write_ci_reports(*results, word, junit_file=junit, markdown_file=markdown)
+            searches = run.reports, run.expected, run.unsearched(chosen)
+            results = Results(*searches, word, run.suspected_edits(), run.error)
+            write_ci_reports(results, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 
 

@@ -1,14 +1,20 @@
 """Reports the result of `check` to CI: a JUnit file, a Markdown summary and annotations."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Any, NamedTuple
 
 from junitparser import Skipped, TestCase
 
 from malachi_model.checker.commands.core import check_report
 from malachi_model.checker.commands.core.check_report import Searched, change_messages
 from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
-from malachi_model.checker.conform.reports.markdown import escape
+from malachi_model.checker.conform.reports.markdown import (
+    ANNOTATIONS,
+    LEFT_OUT_BYTES,
+    MOST_BYTES,
+    escape,
+)
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.citations import implementers, place_of_invariant
 from malachi_model.checker.report.counterexamples import trace_report
@@ -16,7 +22,14 @@ from malachi_model.checker.report.expectations import DefectsAndFindings
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
+from malachi_model.checker.support.ci_formats import (
+    code_block,
+    github_annotation,
+    junit_case,
+    junit_failure,
+)
+from malachi_model.checker.support.edits import Edit, edits_sentence
+from malachi_model.checker.support.error_reports import ErrorReport
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
@@ -25,49 +38,62 @@ Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
 STOPPED = "the search ended before every state was judged"
 AS_RECORDED = "its size and goals are as recorded"
+LEFT_OUT = "The rest is left out, because GitHub shows no longer summary."
+
+
+class Results(NamedTuple):
+    """All that a check has found."""
+
+    searched: Searched
+    expected: DefectsAndFindings | None
+    unsearched: Unsearched
+    verdict: str
+    edits: Sequence[Edit] = ()
+    """The edits that may have made it fail, the most likely first."""
+    error: ErrorReport | None = None
 
 
 def write_ci_reports(
-    searched: Searched,
-    expected: DefectsAndFindings | None,
-    unsearched: Unsearched,
-    verdict: str,
-    *,
-    junit_file: Path | None,
-    markdown_file: Path | None,
+    results: Results, *, junit_file: Path | None, markdown_file: Path | None
 ) -> None:
     """Write the JUnit file and the Markdown summary, each if it was requested."""
-    if junit_file is not None:
-        write_file(junit_file, junit_report(searched, expected, unsearched))
-    if markdown_file is not None:
-        lines = markdown_summary(searched, expected, unsearched, verdict)
-        write_file(markdown_file, "".join(f"{line}\n" for line in lines))
+    try:
+        if junit_file is not None:
+            write_file(junit_file, junit_report(results))
+    finally:
+        if markdown_file is not None:
+            write_file(markdown_file, within_size_limit(markdown_summary(results)))
 
 
-def junit_report(
-    searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched
-) -> str:
+def junit_report(results: Results) -> str:
     """Return JUnit XML with a test for each invariant of a scope, each defect and each finding."""
-    suites = {}
-    for scope, report in searched:
-        changes = [junit_failure(each, "changed") for each in change_messages(scope, report)]
-        results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
-        size = junit_case(AS_RECORDED, scope.name, *results, seconds=report.seconds)
-        suites[scope.name] = [*(_invariant_test(scope, report, law) for law in report.laws), size]
+    expected, edited = results.expected, _edits_text(results.edits)
+    suites = ci_formats.junit_error_suite(results.error.text) if results.error else {}
+    for scope, report in results.searched:
+        changes = [junit_failure(it, "changed", edited) for it in change_messages(scope, report)]
+        ends = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
+        size = junit_case(AS_RECORDED, scope.name, *ends, seconds=report.seconds)
+        laws = (_invariant_test(scope, report, law, edited) for law in report.laws)
+        suites[scope.name] = [*laws, size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
-            changes = [junit_failure(each.problem, "changed")] if each.problem else []
+            changes = [junit_failure(each.problem, "changed", edited)] if each.problem else []
             suites[kind].append(
                 junit_case(f"{each.record.name} {each.record.title}", kind, *changes)
             )
-    for kind, names in unsearched.items():
+    for kind, names in results.unsearched.items():
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [junit_case(each, kind, Skipped(reason)) for each in names]
     return ci_formats.junit_xml(suites)
 
 
-def _invariant_test(scope: Scope, report: Report, law: LawReport) -> TestCase:
+def _edits_text(edits: Sequence[Edit]) -> str:
+    """Return the sentence that names the edits; "" if there are none."""
+    return edits_sentence(edits) if edits else ""
+
+
+def _invariant_test(scope: Scope, report: Report, law: LawReport, edited: str) -> TestCase:
     """Return the JUnit test case for one invariant in one scope: passed, failed or skipped."""
     case, trace = junit_case(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
@@ -76,7 +102,7 @@ def _invariant_test(scope: Scope, report: Report, law: LawReport) -> TestCase:
             if trace and trace.law.name == law.name
             else ""
         )
-        case.result = [junit_failure(law.sentence, law.clause, text)]
+        case.result = [junit_failure(law.sentence, law.clause, f"{text}\n{edited}".strip())]
     elif law.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
     elif (reason := check_report.why_undetermined(report)) is not None:
@@ -86,16 +112,31 @@ def _invariant_test(scope: Scope, report: Report, law: LawReport) -> TestCase:
     return case
 
 
-def markdown_summary(
-    searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched, verdict: str
-) -> Iterator[str]:
-    """Yield the lines of the Markdown summary of a check."""
+def within_size_limit(parts: Iterable[str]) -> str:
+    """Join the parts of a summary, without the last ones if GitHub would reject the whole."""
+    kept, room = [], MOST_BYTES - LEFT_OUT_BYTES
+    for part in parts:
+        room -= len(part.encode(errors="backslashreplace")) + 1
+        if room < 0:
+            kept.append(f"\n{LEFT_OUT}")
+            break
+        kept.append(part)
+    return "".join(f"{each}\n" for each in kept)
+
+
+def markdown_summary(results: Results) -> Iterator[str]:
+    """Yield the Markdown summary of a check in parts: single lines, and whole blocks of code."""
+    searched, expected, unsearched, verdict, edits, error = results
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
     yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}."
     laws = {name for _, report in searched for name in check_report.applied_invariants(report)}
     yield f"{counted(len(laws), 'invariant')} applied."
+    if edits:
+        yield from ("", escape(edits_sentence(edits)))
+    if error is not None:
+        yield from ("", "### Error", "", "\n".join(code_block(error.text)))
     if left := [*undecided_lines(searched), *not_searched_lines(unsearched)]:
         yield from ("", "### Without a verdict", "", *(f"- {escape(each)}" for each in left))
     known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
@@ -106,7 +147,7 @@ def markdown_summary(
         law, command = broken.law, broken.scope.command
         yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
         yield escape(f"{_rule_sentence(law)} Harm: {describe_harm(broken.scope, broken.trace)}")
-        yield from ("", "```text", trace_report(broken.scope, broken.trace, command), "```")
+        yield from ("", "\n".join(code_block(trace_report(broken.scope, broken.trace, command))))
     changed = [
         (scope, each) for scope, report in searched for each in change_messages(scope, report)
     ]
@@ -118,19 +159,37 @@ def markdown_summary(
             yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
 
 
-def annotations(searched: Searched, unsearched: Unsearched) -> Iterator[str]:
-    """Yield a GitHub annotation for each broken invariant, and for the work without a verdict."""
-    for broken in check_report.broken_invariants(searched):
+def annotations(searched: Searched, unsearched: Unsearched, edits: Sequence[Edit]) -> Iterator[str]:
+    """Yield GitHub annotations: errors for what failed, and warnings for work without a verdict.
+
+    GitHub shows only the first few of each kind, so the last of those counts the others.
+    """
+    left = (*undecided_lines(searched), *not_searched_lines(unsearched))
+    warnings = [(line, {"title": "Without a verdict"}) for line in left]
+    for level, found in (("error", list(_errors(searched, edits))), ("warning", warnings)):
+        for number, (said, properties) in enumerate(found[:ANNOTATIONS], 1):
+            more = len(found) - ANNOTATIONS if number == ANNOTATIONS else 0
+            rest = f"\n{more:,} more follow in the log" if more > 0 else ""
+            yield github_annotation(level, said + rest, **properties)
+
+
+def _errors(searched: Searched, edits: Sequence[Edit]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the text and properties of an error at the likeliest edit, and for each invariant."""
+    broken_laws = check_report.broken_invariants(searched)
+    for edit in edits[:1]:
+        effects = [f"{each.law.name} is broken: {each.scope.command}" for each in broken_laws]
+        effect = effects[0] if effects else "The results differ from the recorded ones."
+        said = f"{effect}\n{edits_sentence(edits)}"
+        yield said, {"file": edit.path, "line": edit.line, "title": f"Edited: {edit.name}"}
+    for broken in broken_laws:
         law = broken.law
         place = next(iter(implementers(law.clause)), None) or place_of_invariant(law.name)
         where = {} if place is None else {"file": place.file, "line": place.line}
         steps = "; ".join(
             f"{number}. {move.label}" for number, move in enumerate(broken.trace.moves, 1)
         )
-        said = f"{_rule_sentence(law)}\n{steps}\n{broken.scope.command}"
-        yield github_annotation("error", said, **where, title=f"{law.clause}: {law.name}")
-    for line in (*undecided_lines(searched), *not_searched_lines(unsearched)):
-        yield github_annotation("warning", line, title="Without a verdict")
+        said = f"{_rule_sentence(law)}\n{steps}\n{broken.scope.command}\n{_edits_text(edits)}"
+        yield said.strip(), {**where, "title": f"{law.clause}: {law.name}"}
 
 
 def _rule_sentence(law: LawReport) -> str:

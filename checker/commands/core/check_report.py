@@ -27,6 +27,7 @@ from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
 from malachi_model.checker.support import edits
 from malachi_model.checker.support.differences import diff_lines
+from malachi_model.checker.support.edits import Edit
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import laws_read
@@ -411,7 +412,8 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
-    effect = first_changed_step(scope, first.trace, edits.since_last_commit())
+    edited = edits.edited_definitions()
+    effect = first_changed_step(scope, first.trace, edited)
     steps, is_abridged = _counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
@@ -424,7 +426,7 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
     yield from known_finding_hint(scope, law.name) if scope.size is None else ()
-    yield from edit_lines(effect.functions if effect else ())
+    yield from edit_lines(edited, effect.functions if effect else ())
     yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
@@ -437,19 +439,19 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     yield f"This breaks {law.name} [{law.clause}]. See it again: {scope.command}"
 
 
-def edit_lines(first: Collection[str] = ()) -> Iterator[str]:
-    """Yield a line that names definitions edited since the last commit, starting with `first`.
+def edit_lines(edited: Sequence[Edit], first: Collection[str] = ()) -> Iterator[str]:
+    """Yield a line that names the edited definitions, if any, starting with `first`."""
+    if edited:
+        yield wrap_sentence(edits.edits_sentence(edited, first))
 
-    Rules come before edits of the model and the specification.
-    """
-    found = sorted(
-        edits.since_last_commit(),
-        key=lambda each: (each.name not in first, not each.path.startswith("reference/")),
-    )
-    if found:
-        places = [f"{each.name} ({each.path}:{each.line})" for each in found[:MOST]]
-        rest = f" and {len(found) - MOST} more" if found[MOST:] else ""
-        yield wrap_sentence(f"Edited since the last commit: {', '.join(places)}{rest}")
+
+def suspected_edits(searched: Searched) -> list[Edit]:
+    """Return the edits, beginning with those that change the most harmful counterexample."""
+    edited = edits.edited_definitions()
+    for broken in broken_invariants(searched)[:1]:
+        if effect := first_changed_step(broken.scope, broken.trace, edited):
+            return edits.ranked(edited, effect.functions)
+    return edited
 
 
 def _counterexample_lines(
@@ -472,7 +474,7 @@ def _counterexample_lines(
         lines += [f"{number:>2}. {step.label}", *(f"      {it}" for it in (*step.lines(), *said))]
         if effect is not None and effect.step == number:
             cause = ", ".join(effect.functions) or "the edit"
-            lines.append(f"    ^ the first step that differs from the last commit, through {cause}")
+            lines.append(f"    ^ the first step that differs from {effect.base}, through {cause}")
     return [*lines, *filter(None, [trace.remark])], is_abridged
 
 

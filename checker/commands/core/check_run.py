@@ -38,7 +38,9 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
-from malachi_model.checker.support.exits import CommandError, Exit, error_line, unknown_name, worst
+from malachi_model.checker.support.edits import Edit
+from malachi_model.checker.support.error_reports import ErrorReport, error_report, show_error
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import DataFileError, counted
@@ -195,10 +197,16 @@ class CheckRun:
     """The scopes whose search was put off, because they grew far past their recorded sizes."""
     reports: list[tuple[Scope, Report]] = field(default_factory=list)
     exits: list[Exit] = field(default_factory=list)
+    error: ErrorReport | None = None
+    """The error that ended the check, if any."""
+    edited: list[Edit] | None = None
+    """The result of `suspected_edits`, once it is known."""
 
     @property
     def verdict(self) -> str:
         """The verdict of all searches together."""
+        if self.error is not None and Exit.BROKEN not in self.exits:
+            return "unfinished"
         return VERDICTS.get(worst(self.exits), "broken")
 
     @property
@@ -227,6 +235,19 @@ class CheckRun:
         """Whether cached reports can be used, because no option changes how scopes are searched."""
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
+
+    def suspected_edits(self) -> list[Edit]:
+        """Return the edits that may have made the check fail, the most likely first."""
+        if self.edited is None:
+            has_failed = Exit.BROKEN in self.exits or bool(self.error and self.error.rule)
+            self.edited = check_report.suspected_edits(self.reports) if has_failed else []
+        return self.edited
+
+    def note_error(self, error: BaseException) -> ErrorReport:
+        """Store and return the report of an error that ends the check."""
+        self.error = error_report(error)
+        self.exits.append(self.error.code)
+        return self.error
 
     def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
         """Return, by kind, the scopes, defects, findings and random runs that have no result."""
@@ -293,6 +314,8 @@ class CheckRun:
                 self.finish_random_runs(samples, playing)
             else:
                 self.sampled = None
+            if self.is_recording:
+                self.record_results()
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
             if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
                 self.search_records(records)
@@ -445,9 +468,8 @@ class CheckRun:
             if not self.reports or isinstance(error, DataFileError):
                 raise
             # What the scopes before it came to is not lost with this one.
-            line, code = error_line(error)
-            complain(f"{scope.name}: {line}")
-            self.exits.append(code)
+            found = self.note_error(error)
+            show_error(replace(found, line=f"{scope.name}: {found.line}"))
             return False
         # Where the size has changed, it may be a rule that keeps a fault from happening.
         is_asked = (
@@ -464,22 +486,37 @@ class CheckRun:
                 naming.settings_named(scope.name) or World(),
                 naming.rules_of(scope.name),
             )
-        if self.is_recording and record_sizes({scope.name: report}):
-            scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
-            record_counts(scope, report)
         self.reports.append((scope, report))
         self.save_counterexamples(scope, report)
         if scope.name not in self.ahead and scope.size and not scope.is_moderate:
             self.show_first_violation((scope, report))
+        if not self.is_recording:
+            self.conclude_scope(scope, report)
+        if report.stopped_by == "interrupt":
+            complain(f"interrupted in {scope.name}")
+            return False
+        return True
+
+    def conclude_scope(self, scope: Scope, report: Report) -> None:
+        """Add a scope's exit code to the check, and print its result if that is due."""
         self.exits.append(self.exit_code_for(scope, report))
         if self.form == "text" and self.prints_at_once(scope):
             for line in self.detail_lines(scope, report):
                 output.say(line)
             output.flush_stdout()
-        if report.stopped_by == "interrupt":
-            complain(f"interrupted in {scope.name}")
-            return False
-        return True
+
+    def record_results(self) -> None:
+        """Write the numbers of all scopes, unless anything failed; then conclude each scope."""
+        has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
+        if has_failed:
+            complain("nothing is recorded, because the check has failed")
+        for at, (scope, report) in enumerate(self.reports):
+            if not has_failed and record_sizes({scope.name: report}):
+                size = Size(report.states, report.transitions, report.depth)
+                self.reports[at] = replace(scope, size=size), report
+                record_counts(*self.reports[at])
+            if self.failed_run is None or scope is not self.failed_run[0]:
+                self.conclude_scope(*self.reports[at])
 
     def prints_at_once(self, _scope: Scope) -> bool:
         """Return whether a scope's result is printed as soon as its search ends."""
@@ -543,7 +580,7 @@ class CheckRun:
     def finish(self, skipped: Sequence[Scope]) -> None:
         """Print the final report after the last search."""
         if self.form == "json":
-            content = {
+            content: dict[str, object] = {
                 "scopes": [
                     check_report.as_json(scope, report) | self.seen[scope.name].as_json(scope)
                     for scope, report in self.reports
@@ -552,6 +589,10 @@ class CheckRun:
                 "verdict": self.verdict,
                 "invariants_applied": self.invariants,
             }
+            if edited := self.suspected_edits():
+                content["edits"] = [each.as_json() for each in edited]
+            if self.error is not None:
+                content["error"] = self.error.as_json()
             output.write_json("check", content | self.extra_json())
         else:
             for line in self.lines(skipped):
@@ -604,7 +645,8 @@ class CheckRun:
             # Imported for a CI alone: what it needs takes a quarter of a second.
             from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
 
-            yield from annotations(self.reports, {} if is_cut_short and not skipped else unsearched)
+            left = {} if is_cut_short and not skipped else unsearched
+            yield from annotations(self.reports, left, self.suspected_edits())
         yield from self.difference_lines() if self.is_named else self.scope_lines()
         has_rows = self.is_named or self.is_verbose
         if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
@@ -636,7 +678,7 @@ class CheckRun:
         for scope, _ in self.reports[:1]:
             yield from (f"not judged: {law}" for law in scope.without)
         if self.display_verdict == "changed":
-            yield from check_report.edit_lines()
+            yield from check_report.edit_lines(self.suspected_edits())
         yield self.totals_line()
         yield from self.notices()
         is_alone = self.is_named and len(self.reports) == 1

@@ -40,6 +40,7 @@ from malachi_model.checker.support.output import (
     write_json,
 )
 from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.watchdog import WATCHDOG
 from malachi_model.checker.support.wording import counted, unknown
 
 
@@ -87,6 +88,7 @@ def simulate_command(
     invariant is checked after each step, and a failure is shrunk. A pass proves nothing: `check`
     searches every state of a scope. To test your own frontend at random, use `cluster`.
     """
+    WATCHDOG.limit(max_seconds)
     if name is None:
         from malachi_model.checker.commands.core.simulate_clusters import Simulating  # noqa: PLC0415 - slow to import
 

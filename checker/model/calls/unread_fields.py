@@ -21,7 +21,7 @@ def names_read(source: str) -> set[str]:
 
 
 _FILES = [each for each in files("malachi_model.reference").iterdir() if each.name.endswith(".py")]
-_READ = names_read("\n".join(each.read_text("utf-8") for each in _FILES))
+_READ = names_read("\n".join(each.read_text("utf-8-sig") for each in _FILES))
 UNREAD: Mapping[str, Any] = {
     each.name: each.default if each.default_factory is MISSING else each.default_factory()
     for each in fields(Frontend)

@@ -46,6 +46,8 @@ from malachi_model.checker.model.calls.wire_values import without_vnodes
 from malachi_model.checker.model.cases import request_faults
 from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
 from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
+from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, RuleError
+from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.reference import coordinating, frontend, placing, refreshing
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend, Options
@@ -206,15 +208,17 @@ def do_call(
 ) -> Term:
     """Make a call, updating `turn`; return the encoded reply. Raises MalformedError.
 
-    `way`, if given, runs the call in place of the reference. The reference should never raise, so
-    an exception is returned as a reply, which then shows as a mismatch.
+    `way`, if given, runs the call in place of the reference. Raises RuleError if a rule raises.
+    Any other exception is returned as a reply, which then shows as a mismatch.
     """
     try:
         turn.args = recorded_calls.read_args(entry.arguments, terms)
         turn.reply = (way or entry.run)(turn, turn.args)
     except MalformedError:
         raise
-    except Exception as error:  # noqa: BLE001 # whatever it is, the other calls are still judged
+    except (Exception, SystemExit, EndlessRuleError) as error:
+        if (rule := as_rule_error(error)) is not None:
+            raise rule from error
         return {"raise": f"{type(error).__name__} in the reference: {error}"}
     finally:
         turn.machine.world = turn.environment.world
@@ -506,7 +510,13 @@ class CaseCaller:
         environment = Environment(self.machine.world, faults)
         effects = Callbacks({kind: getattr(environment, kind) for kind in KINDS.values()})
         turn = CallContext(self.machine, frontend, environment, effects=effects)
-        shown, exchanges = do_call(turn, entry, given), tuple(environment.exchanges)
+        try:
+            shown, exchanges = do_call(turn, entry, given), tuple(environment.exchanges)
+        except RuleError as error:
+            calls = [*((each.frontend, each.call) for each in self.called), (frontend, name)]
+            steps = tuple(f"{who}: {call}".removeprefix(": ") for who, call in calls)
+            error.run = FailedRun("the calls of the case", steps)
+            raise
         made = MadeCall(
             frontend,
             name,

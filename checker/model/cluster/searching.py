@@ -22,8 +22,8 @@ from malachi_model.checker.search.report import (
     progress_goals,
 )
 from malachi_model.checker.search.tables import Row, Tables, run_rule, step_invariant_holds
-from malachi_model.checker.search.traces import trace_through
-from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.search.traces import note_run, trace_through
+from malachi_model.checker.support.errors import InternalError, ModelError
 
 WATCHED = "control"
 """The name of the state variable that holds the control plane.
@@ -106,7 +106,9 @@ class ClusterSearch:
                 plane = state[1].numbers[PLANE]
                 try:
                     moves = moves_of(state)
-                except Exception:
+                except (KeyboardInterrupt, MemoryError):
+                    raise
+                except BaseException:
                     self._rerun_for_error(state)
                     raise
                 for step, after, verdict, _, _ in moves:
@@ -120,9 +122,13 @@ class ClusterSearch:
         return True
 
     def _rerun_for_error(self, state: State) -> None:
-        """Re-run a state's rules as the general search does, so that an error names its step."""
-        for step in self.model.steps:
-            run_rule(step, self.space.values_of(state))
+        """Re-run a state's rules as the general search does, so that an error names its run."""
+        try:
+            for step in self.model.steps:
+                run_rule(step, self.space.values_of(state))
+        except ModelError as error:
+            note_run(error, self.tables, self._path_to(state))
+            raise
 
     def _count_and_judge(self, states: list[State], cases: list[Case]) -> None:
         """Count the transitions `cases` out of `states`; record the first that is a violation."""

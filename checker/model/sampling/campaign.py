@@ -18,6 +18,7 @@ from malachi_model.checker.model.sampling.shrinking import Shrinker, script_of
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.errors import FailedRun, ModelError
 from malachi_model.checker.support.processes import REQUEST
 
 # They change no tally, or cut a sample short, which is then not cached.
@@ -78,7 +79,12 @@ class Protocol:
         """Play a seed's run, and return its finished player. Raises ModelError if a rule raises."""
         dice = Dice(seed)
         player = self.new_player(seed, draw_cluster(dice))
-        call_model_function(f"the random run of seed {seed}", Drawer(dice, player).play)
+        who = f"the random run of seed {seed}"
+        try:
+            call_model_function(who, Drawer(dice, player).play)
+        except ModelError as error:
+            error.run = FailedRun(who, (*(str(it.step) for it in player.played), player.current))
+            raise
         return player
 
     def new_violations(self, player: Player) -> frozenset[str]:

@@ -43,6 +43,7 @@ class Player(Cluster):
         """The messages under way, oldest first."""
         self.used = Used((0,) * script.frontends)
         self.played: list[Played] = []
+        self._running: RunStep | str = "the cluster starts"
         self.broken: frozenset[str] = frozenset()
         self.is_audited = False
         self.unmet: dict[RunStep, tuple[str, ...]] = {}
@@ -53,6 +54,11 @@ class Player(Cluster):
         self._is_hit: Callable[[str], bool] | None = None
         self._drawn: list[str] = []
 
+    @property
+    def current(self) -> str:
+        """The step that was begun last, in words."""
+        return str(self._running)
+
     def situation(self) -> Situation:
         """Return the current state as a `Situation` in which acts offer all sensible arguments."""
         seen = self.control, self.disks, self.surroundings, self.used
@@ -61,6 +67,7 @@ class Player(Cluster):
 
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
+        self._running = step
         task, self.messages = step.take_task(self.messages)
         self._is_hit, self._drawn = None if task.is_whole else is_hit, []
         self.reached.add(task.name)
@@ -78,6 +85,7 @@ class Player(Cluster):
             self.play(parse_step(self.messages[0].words))
         self.is_audited = not self.broken
         for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
+            self._running = f"the final audit: {line}"
             self.run_and_judge(parse_task(line, is_atomic=True))
             if self.broken:
                 return

@@ -16,7 +16,7 @@ from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
 from malachi_model.checker.search.traces import first_move, trace_of_moves
-from malachi_model.checker.support.checkouts import INSTALLED, working_copy
+from malachi_model.checker.support.checkouts import ignored_edited_file
 from malachi_model.checker.support.differences import diff_lines, shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
@@ -116,7 +116,7 @@ def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
 def _baseline_commits() -> list[str]:
     """Return the latest commit and the last to change the recorded sizes; [] outside a checkout."""
     with suppress(CommandError):
-        if working_copy() == INSTALLED:
+        if ignored_edited_file() is None:
             logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))
             return list(dict.fromkeys(b"".join(each.stdout for each in logs).decode().split()))
     return []

@@ -90,4 +90,6 @@ def checksum(text: str) -> str:
 def version() -> str:
     """Return the version of the rules: a checksum of their source code, not a release number."""
     paths = (path for each in MODELLED for path in sorted((INSTALLED / each).rglob("*")))
-    return checksum("".join(p.read_text("utf-8") for p in paths if p.suffix in {".py", ".toml"}))
+    return checksum(
+        "".join(p.read_text("utf-8-sig") for p in paths if p.suffix in {".py", ".toml"})
+    )

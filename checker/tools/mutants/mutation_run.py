@@ -456,7 +456,9 @@ def relevant_test_files(root: Path) -> list[str]:
     found = sorted(folder.rglob("test_*.py"))
     own = (path for path in found if not path.relative_to(folder).as_posix().startswith(OTHERS))
     return [
-        str(path.relative_to(root)) for path in own if imports_reference(path.read_text("utf-8"))
+        str(path.relative_to(root))
+        for path in own
+        if imports_reference(path.read_text("utf-8-sig"))
     ]
 
 

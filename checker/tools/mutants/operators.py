@@ -40,7 +40,7 @@ class Module:
         self.name = name
         """The module's short name, such as `rolling`."""
         self.path = path
-        self.source = path.read_text("utf-8")
+        self.source = path.read_text("utf-8-sig")
         assert self.source.isascii(), "columns count characters as well as bytes"
         self.tree = ast.parse(self.source)
 

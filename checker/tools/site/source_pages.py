@@ -41,7 +41,7 @@ def _file_list_html(root: Path, folder: str) -> str:
 def _source_html(path: Path) -> str:
     """Return a file as highlighted HTML, in which line 12 has the anchor `L-12`."""
     try:
-        text = path.read_text("utf-8")
+        text = path.read_text("utf-8-sig")
     except UnicodeDecodeError:
         return "<p>This file is not text.</p>"
     try:

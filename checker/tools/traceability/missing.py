@@ -33,7 +33,9 @@ def missing_mentions(root: Path) -> Iterator[str]:
     """Yield a line for each call or promise that is absent from a file that must mention it."""
     for names, files, part in NAMED_IN:
         words = {
-            it for file in root.glob(files) for it in re.findall(r"\w+", file.read_text("utf-8"))
+            it
+            for file in root.glob(files)
+            for it in re.findall(r"\w+", file.read_text("utf-8-sig"))
         }
         yield from (f"{name}: add {part} in {files}" for name in names if name not in words)
 
@@ -47,7 +49,7 @@ def missing_draws() -> Iterator[str]:
 
 def missing_rows_of_acts(root: Path) -> Iterator[str]:
     """Yield a line for each act of which the manual shows no example."""
-    quoted = re.findall(r"`([^`\n]+)`", (root / "docs/scripts.md").read_text("utf-8"))
+    quoted = re.findall(r"`([^`\n]+)`", (root / "docs/scripts.md").read_text("utf-8-sig"))
     shown = [line["act"] for line in map(LINE.fullmatch, quoted) if line]
     for name, act in ACTS.items():
         if not any(re.fullmatch(act.phrase, each) for each in shown):

@@ -97,7 +97,7 @@ def tests_by_property(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
     """Return, for each property, the tests whose docstrings name it."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for page in pages:
-        source = page.read_text("utf-8")
+        source = page.read_text("utf-8-sig")
         for node in ast.walk(ast.parse(source)) if NAMED.search(source) else ():
             if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
                 for name in dict.fromkeys(NAMED.findall(ast.get_docstring(node) or "")):

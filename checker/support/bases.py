@@ -1,0 +1,97 @@
+"""Finds the commits that the user's edits are compared with, such as a pull request's base."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.support.checkouts import (
+    INSTALLED,
+    differing_file,
+    has_sources,
+    working_copy,
+)
+
+DEFAULT_BRANCHES = ("origin/HEAD", "origin/main", "origin/master", "main", "master")
+LAST_COMMIT = "the last commit"
+
+
+class Base(NamedTuple):
+    """A commit that the sources are compared with."""
+
+    root: Path
+    """The checkout that has the commit, and the same sources as this program."""
+    commit: str
+    name: str
+    """What a report calls it, such as `origin/main`."""
+
+    def text_of(self, path: str) -> str:
+        """Return the text that a file has in this commit; "" if it is not there."""
+        return git(self.root, "show", f"{self.commit}:./{path}")
+
+
+def git(root: Path, *arguments: str) -> str:
+    """Return the output of git in a folder, or an empty string if it fails."""
+    with suppress(OSError, subprocess.CalledProcessError):
+        command = ["git", "--no-optional-locks", "-C", str(root), *arguments]
+        done = subprocess.run(command, capture_output=True, check=True)  # noqa: S603 - no shell
+        return done.stdout.decode("utf-8-sig", errors="replace")
+    return ""
+
+
+def tracked_sources() -> Path | None:
+    """Return a folder in which Git tracks the very sources that this program runs, if any.
+
+    The program may be a copy of them: the GitHub action installs one.
+    """
+    action = os.environ.get("GITHUB_ACTION_PATH")
+    for root in (INSTALLED, working_copy(), *([Path(action)] if action else [])):
+        is_same = has_sources(root) and differing_file(root) is None
+        if is_same and git(root, "ls-files", "reference/__init__.py"):
+            return root
+    return None
+
+
+def bases() -> Iterator[Base]:
+    """Yield the commits to compare with, the best first. The last one is the last commit.
+
+    For a branch, it is the commit at which the current one left it.
+    """
+    root = tracked_sources()
+    head = "" if root is None else git(root, "rev-parse", "--verify", "--quiet", "HEAD").strip()
+    if root is None or not head:
+        return
+    seen = set()
+    for revision, name in (*_revisions(root), (head, LAST_COMMIT)):
+        commit = git(root, "merge-base", "--", revision, head).strip()
+        if commit and commit not in seen:
+            seen.add(commit)
+            yield Base(root, commit, LAST_COMMIT if commit == head else name)
+
+
+def _revisions(root: Path) -> Iterator[tuple[str, str]]:
+    """Yield each revision that the current work may have begun from, and its name."""
+    if branch := os.environ.get("GITHUB_BASE_REF"):
+        yield f"origin/{branch}", f"origin/{branch}"
+    if commit := os.environ.get("CI_MERGE_REQUEST_DIFF_BASE_SHA"):
+        yield commit, "the base of the merge request"
+    upstream = git(root, "rev-parse", "--abbrev-ref", "@{upstream}").strip()
+    is_merge = git(root, "rev-parse", "--verify", "--quiet", "HEAD^2")
+    if is_merge and not git(root, "branch", "--show-current").strip():
+        yield "HEAD^1", "the base of the pull request"  # as CI checks one out
+    if upstream:
+        yield upstream, upstream
+    for each in DEFAULT_BRANCHES:
+        yield each, "the default branch" if each == "origin/HEAD" else each
+    if commit := _commit_before_push():
+        yield commit, "the previous push"
+
+
+def _commit_before_push() -> str:
+    """Return the commit that a branch had before the push that started this CI job, or ""."""
+    with suppress(KeyError, OSError, ValueError, TypeError):
+        return str(json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_bytes())["before"])
+    return os.environ.get("CI_COMMIT_BEFORE_SHA", "")

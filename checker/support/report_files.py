@@ -1,0 +1,80 @@
+"""Keeps the report files of an earlier run from passing for those of a command that fails."""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import pairwise, takewhile
+from pathlib import Path
+
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import write_file
+
+REPORTS = {
+    "--junit": rb"\s*(<\?xml[^>]*>\s*)?<testsuite",
+    "--markdown": rb"## (Invariants|Conformance|Live test|No result)",
+    "--sarif": rb'(?s)\{.*"name": "malachi-model"',
+    "--html": rb"(?s)<!doctype html>.*<title>Conformance of ",
+}
+"""For each option that names a report file, how such a report begins."""
+BEGINNING = 1_000
+UNFINISHED = "the command has not finished, or was killed"
+
+
+class ReportFiles:
+    """The report files that a command line names.
+
+    They are found without the command's parser, since the error may be in the command line. So a
+    file that holds anything but a report is left alone.
+    """
+
+    def __init__(self, arguments: Sequence[str]) -> None:
+        own = list(takewhile(lambda each: each != "--", arguments))
+        is_reporting = own[:1] in (["check"], ["conform"]) and not {"-h", "--help"} & {*own}
+        self._files = list(_named_files(own)) if is_reporting else []
+        self._notices: dict[Path, str] = {}
+
+    def outdate(self) -> None:
+        """Replace the reports of an earlier run by a failure, until the command writes its own."""
+        for option, path in self._files:
+            if re.match(REPORTS[option], _beginning_of(path)):
+                self._write(option, path, UNFINISHED)
+
+    def record_error(self, text: str, *, may_create: bool) -> None:
+        """Write an error to each report that the command has not written."""
+        for option, path in self._files:
+            with suppress(OSError):
+                found = _beginning_of(path).decode(errors="replace")
+                is_unwritten = path.is_file() and found in {"", self._notices.get(path)}
+                if is_unwritten or (may_create and not path.exists()):
+                    self._write(option, path, text)
+
+    def _write(self, option: str, path: Path, text: str) -> None:
+        """Write a report that consists of an error. A format that has no such form is emptied."""
+        from malachi_model.checker.support import ci_formats  # noqa: PLC0415 - slow to import
+
+        report = ""
+        if option == "--junit":
+            report = ci_formats.junit_xml(ci_formats.junit_error_suite(text))
+        elif option == "--markdown":
+            report = "\n".join(["## No result", "", *ci_formats.code_block(text), ""])
+        with suppress(CommandError):  # the command says so, when it writes its own report
+            write_file(path, report)
+            self._notices[path] = report
+
+
+def _named_files(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:
+    """Yield each option of `REPORTS` among the arguments, with its file."""
+    for word, following in pairwise([*arguments, ""]):
+        option, equals, value = word.partition("=")
+        name = value if equals else following
+        if option in REPORTS and name and not name.startswith("-"):
+            yield option, Path(name)
+
+
+def _beginning_of(path: Path) -> bytes:
+    """Return the first bytes of a regular file; none for anything else, such as a pipe."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return file.read(BEGINNING)
+    return b""

@@ -1,0 +1,32 @@
+"""Prepares a process for rules that misbehave. Each process that runs rules begins with this."""
+
+import atexit
+import os
+import sys
+from typing import NoReturn
+
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.rule_errors import RULES
+from malachi_model.checker.support.rule_loader import RuleFinder
+from malachi_model.checker.support.watchdog import WATCHDOG
+
+_exit_at_once = os._exit
+
+
+def supervise_rules() -> None:
+    """Make a rule raise if it forgets its result, never returns, or ends the process.
+
+    Call this in the main thread, before the reference is imported.
+    """
+    sys.meta_path.insert(0, RuleFinder)
+    os._exit = _exit_unless_in_rule
+    WATCHDOG.start(lambda: REQUEST.is_made)
+    atexit.register(WATCHDOG.stop)
+
+
+def _exit_unless_in_rule(status: int) -> NoReturn:
+    """Do what `os._exit` does; but a rule, whose exit code 0 would be a pass, gets SystemExit."""
+    caller = sys._getframe(1).f_globals.get("__name__")  # noqa: SLF001 - documented
+    if f"{caller}.".startswith(RULES):
+        raise SystemExit(status)
+    _exit_at_once(status)

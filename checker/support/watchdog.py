@@ -1,0 +1,113 @@
+"""Ends a call of a rule that does not return, by raising EndlessRuleError inside it.
+
+A timer samples the stacks of this process. A rule normally returns within microseconds, so one
+call that is seen in sample after sample will never end. The rules themselves pay nothing.
+"""
+
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from types import FrameType
+
+from malachi_model.checker.support.errors import EndlessRuleError
+from malachi_model.checker.support.rule_errors import rule_frames
+
+INTERVAL = 0.1
+"""The seconds between two samples."""
+PATIENCE = 10.0
+"""The seconds after which a call of a rule counts as endless."""
+LEAST_PATIENCE = 1.0
+"""The same after a request to stop, and the lower bound for a time limit's effect."""
+
+
+def _stack(frame: FrameType | None) -> Iterator[FrameType]:
+    """Yield a frame and its callers."""
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+@dataclass(slots=True)
+class Watchdog:
+    """Watches the calls of rules in all threads of this process."""
+
+    patience: float = PATIENCE
+    is_stopping: Callable[[], bool] | None = None
+    """Returns whether the process was asked to stop. None while the watchdog is off."""
+    _calls: dict[int, tuple[FrameType, int]] = field(default_factory=dict)
+    """For each thread, the outermost frame of its current rule, and how often it was seen."""
+
+    def start(self, is_stopping: Callable[[], bool]) -> None:
+        """Begin to watch. Only the main thread may call this."""
+        self.is_stopping = is_stopping
+        signal.signal(signal.SIGALRM, self._sample)
+        self.resume()
+
+    def resume(self) -> None:
+        """Start the timer if the watchdog is on. A fork does not inherit it."""
+        if self.is_stopping is not None:
+            signal.setitimer(signal.ITIMER_REAL, INTERVAL, INTERVAL)
+
+    def stop(self) -> None:
+        """Stop the timer, whose signal would kill a Python that is shutting down."""
+        if self.is_stopping is not None:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+        self.is_stopping = None
+
+    def limit(self, seconds: float | None) -> None:
+        """Let no call of a rule outlast a command's time limit, if it has one."""
+        if seconds is not None:
+            self.patience = max(LEAST_PATIENCE, min(self.patience, seconds))
+
+    def is_rule_stuck(self) -> bool:
+        """Return whether the main thread has been in one call of a rule for suspiciously long."""
+        _, samples = self._calls.get(threading.main_thread().ident or 0, (None, 0))
+        return samples * INTERVAL >= LEAST_PATIENCE
+
+    def _sample(self, _number: int, interrupted: FrameType | None) -> None:
+        """Count the running call of each thread, and end one that has lasted too long."""
+        main = threading.get_ident()
+        tops = {**sys._current_frames(), main: interrupted}  # noqa: SLF001 - documented
+        is_stopping = self.is_stopping is not None and self.is_stopping()
+        for thread, top in tops.items():
+            samples = self._count(thread, list(_stack(top)))
+            if samples * INTERVAL < (LEAST_PATIENCE if is_stopping else self.patience):
+                continue
+            # The call may be repeated to find the run that leads to it.
+            self.patience = LEAST_PATIENCE
+            if thread == main:
+                raise EndlessRuleError
+            _raise_in_thread(thread)
+
+    def _count(self, thread: int, stack: list[FrameType]) -> int:
+        """Return how often a thread's running rule has been seen; 0 if no rule is running.
+
+        A sample does not count while the rule waits for the checker, as for an answer from the
+        network or the solver, or while somebody steps through it in a debugger.
+        """
+        call, samples = self._calls.pop(thread, (None, 0))
+        if call is not None and call in stack:
+            self._calls[thread] = call, samples
+        running = rule_frames(stack)
+        if not running or any(each.f_globals.get("__name__") == "bdb" for each in stack):
+            return 0
+        if call not in running:
+            # An import includes the imports in it, so only the innermost one is timed.
+            imports = (each for each in running if each.f_code.co_name == "<module>")
+            call, samples = next(imports, running[-1]), 0
+        assert call is not None
+        self._calls[thread] = call, samples + 1
+        return samples + 1
+
+
+def _raise_in_thread(thread: int) -> None:
+    """Make another thread raise EndlessRuleError."""
+    import ctypes  # noqa: PLC0415 - rarely needed
+
+    error = ctypes.py_object(EndlessRuleError)
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), error)
+
+
+WATCHDOG = Watchdog()
