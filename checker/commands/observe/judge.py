@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from importlib.resources import files
+from itertools import chain
 from pathlib import Path
 from typing import Any, get_args
 
@@ -22,6 +23,7 @@ from malachi_model.checker.commands.options import (
 from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.observe.logs.mapping import PACKAGE
+from malachi_model.checker.observe.logs.repair_coverage import IN_RECORDINGS
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
 from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
@@ -282,11 +284,20 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
         named = {each.name: each.content_path for each in group.inputs if each.pipe}
         if group.kind == "case":
             return run_and_replay.run_cases(names, named, **own)
-        return run_and_replay.replay_recordings(names, named, **own)
+        replayed = run_and_replay.replay_recordings(names, named, **own)
+        return replace(
+            replayed, lines=chain(unrecorded_repair_lines(own["repairs"]), replayed.lines)
+        )
     from malachi_model.checker.commands.observe.history import judge_histories  # noqa: PLC0415
 
     tool = group.kind if options["kind"] else None
     return judge_histories(paths, copies, tool=tool, **own)
+
+
+def unrecorded_repair_lines(repairs: Sequence[str]) -> Iterator[str]:
+    """Yield a line that names the requested repairs which no recording can show, if any."""
+    if unchecked := [each for each in repairs if each not in IN_RECORDINGS]:
+        yield f"Repairs not checked, as no recording shows them: {', '.join(unchecked)}"
 
 
 def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> JudgeOutcome:

@@ -4,6 +4,7 @@
 `lines` and `mapping` read it. `log_judge` passes each event to the judge of its node:
 `controlplane`, `stores` or `frontends`, which runs `logged_calls`. `stamped` precomputes what a
 single event decides, and `continuity` judges the changes between two events. `segments`,
-`consumers` and `views` compare what different nodes report. `log_report` sums up, and
-`anomaly_causes` follows an anomaly of a client history back to its event.
+`consumers` and `views` compare what different nodes report, and `repair_memory` compares a snapshot
+with what came before. `log_report` and `repair_coverage` sum up, and `anomaly_causes` follows an
+anomaly of a client history back to its event.
 """

@@ -10,7 +10,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.repairs import OF_PLANE, decide_command
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, decide_command
 from malachi_model.checker.model.calls.terms import Term, count, field
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.model.cases.broken_clauses import COMMANDS
@@ -18,6 +18,7 @@ from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import LogEvent, command_reply_of, parse_command
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.repair_memory import first_forgotten, with_unshown_memory
 from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, parse_stamp, view_of
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
@@ -37,6 +38,7 @@ ASSUMED = Range(Position(0), Position(2), 2)
 """A placeholder for a range that is known only because a segment was registered in it."""
 OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegmentReplicas
 MIDDLE = "the log does not show how the range began: add a snapshot"
+RECREATED = "a snapshot lacks what a repair keeps, unless its topic was created again unseen"
 
 
 class VnodeVersion(NamedTuple):
@@ -78,6 +80,8 @@ class CommandLog:
         self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
         self._repairs: frozenset[str] = frozenset()
         self._has_all_entries = True
+        self._kept_edge: SegmentId | None = None
+        """[REP-10] The latest segment that stayed listed, as an empty one, when it was deleted."""
 
     def load_snapshot(self, event: LogEvent) -> Mapping[SegmentId, Segment]:
         """Continue the replay from a snapshot of the control plane, and return its segments.
@@ -90,12 +94,38 @@ class CommandLog:
         if index < self.index or (index == self.index and self._is_whole and self.versions):
             self._compare_snapshot(event, index, shown)
             return {}
+        if repairs := event.header.repairs & OF_PLANE:
+            self._check_memory(event, index, shown, repairs)
+            shown = with_unshown_memory(self._metadata, shown)
         self.index, self._metadata, self._is_whole = index, shown, True
         self._has_all_entries = not index
         tops = {each: newest_segments(one.segments) for each, one in stamp.ranges.items()}
         self._tops = Map(tops)
         self._keep_version(event.place, None)
         return shown.segments
+
+    def _check_memory(
+        self, event: LogEvent, index: int, shown: Metadata, repairs: frozenset[str]
+    ) -> None:
+        """Report a later snapshot that lacks something which a repair keeps for good."""
+        found = first_forgotten(repairs, self._metadata, shown)
+        if found is None:
+            self._note_kept_edge(shown)
+        elif "new-range-ids" not in repairs and index - self.index > 1:
+            # Two unlogged commands can delete the topic and create another with the same ids.
+            self._report.tally["commands", RECREATED] += 1
+        else:
+            self._report.tally["commands", ""] += 1
+            clause, about = REPAIRS[found.repair].clause, frozenset({found.range_id})
+            earlier = (self.versions[self.index].place,) if self.index in self.versions else ()
+            self._report.add_impossible(
+                LogViolation(event.place, "commands", clause, found.text, earlier, about)
+            )
+
+    def _note_kept_edge(self, shown: Metadata) -> None:
+        """[REP-10] Count the repair as shown if a snapshot lists what a deletion has left."""
+        if self._kept_edge in shown.segments and not shown.segments[self._kept_edge].length:
+            self._report.shown_repairs.add("keep-edge")
 
     def _compare_snapshot(self, event: LogEvent, index: int, shown: Metadata) -> None:
         """Report the first segment in which a snapshot differs from the replay at its index."""
@@ -114,6 +144,7 @@ class CommandLog:
                 )
                 self._report.add_impossible(violation)
                 return
+        self._note_kept_edge(shown)
 
     def judge_entry(self, event: LogEvent) -> tuple[Command, CommandReply] | None:
         """Judge a log entry, and return its command and reply.
@@ -161,25 +192,40 @@ class CommandLog:
 
         After a difference the replayed state is forgotten, because it may be wrong.
         """
-        due = self._apply(command)
-        is_due = due == reply or write_reply(due) == write_reply(reply)
+        before, due = self._metadata, self._apply(command)
+        is_due = is_same_reply(due, reply)
         if not is_due and self._repairs and not self._has_all_entries:
             self._report.tally["commands", "a repair may remember commands that the log lacks"] += 1
             self._forget_state()
             return
         self._report.tally["commands", ""] += 1
         if is_due:
+            if isinstance(reply, Refusal | replies.Created):  # a repair changes no other reply
+                others = self._replies_without_each_repair(before, command).items()
+                changed = (name for name, other in others if not is_same_reply(other, reply))
+                self._report.shown_repairs.update(changed)
             return
         about = frozenset(log_format.ids_named_by(event.fields))
         versions = self.versions.values()
         earlier = [each.place for each in versions if changed_same_target(each.entry, command)]
         path = f"the reply to {in_brief(event.fields['command'])}"
         text = str(Mismatch(path, write_reply(due), write_reply(reply)))
-        clause = COMMANDS.get(command.tag)
+        others = self._replies_without_each_repair(before, command).items()
+        lacking = (REPAIRS[name].clause for name, other in others if is_same_reply(other, reply))
+        clause = next(lacking, COMMANDS.get(command.tag))
         related = tuple(earlier[-2:])
         violation = LogViolation(event.place, "commands", clause or "RNG-4", text, related, about)
         self._report.add_impossible(violation)
         self._forget_state()
+
+    def _replies_without_each_repair(
+        self, before: Metadata, command: Command
+    ) -> dict[str, CommandReply]:
+        """Return for each repair the reply of a control plane that lacks only this one."""
+        return {
+            name: apply_repaired(self._repairs - {name}, before, command)[1]
+            for name in sorted(self._repairs)
+        }
 
     def _apply(self, command: Command) -> CommandReply:
         """Apply a command to the replayed control plane, and return the reference's reply.
@@ -189,41 +235,24 @@ class CommandLog:
         """
         whole = self._metadata
         if not isinstance(command, commands.RegisterSegment):
-            self._metadata, reply = self._apply_repaired(whole, command)
+            self._metadata, reply = apply_repaired(self._repairs, whole, command)
             if isinstance(command, commands.DeleteTopic):
                 self._tops = Map(
                     one for one in self._tops.items() if one[0] in self._metadata.ranges
                 )
             elif isinstance(command, commands.DeleteSegment):
                 self._update_newest(command.segment_id)
+                if reply == replies.Ok() and command.segment_id in self._metadata.segments:
+                    self._kept_edge = command.segment_id
             return reply
         one, range_id = command.segment_id, command.range_id
         ids = (*self._tops.get(range_id, ()), one)
         near = {each: whole.segments[each] for each in ids if each in whole.segments}
-        after, reply = self._apply_repaired(replace(whole, segments=Map(near)), command)
+        after, reply = apply_repaired(self._repairs, replace(whole, segments=Map(near)), command)
         if not isinstance(reply, Refusal):
             self._metadata = replace(after, segments=whole.segments.update(after.segments))
             self._tops = self._tops.set(range_id, newest_segments(after.segments.items()))
         return reply
-
-    def _apply_repaired(
-        self, metadata: Metadata, command: Command
-    ) -> tuple[Metadata, CommandReply]:
-        """Apply a command, with the header's repairs; return the new metadata and the reply."""
-
-        def view_with(one: Metadata) -> View:
-            """Return a view whose only vnode has this metadata."""
-            return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
-
-        def apply_documented(view: View, request: Command) -> tuple[View, CommandReply]:
-            """Apply a command as the documented control plane does."""
-            after, reply = controlplane.apply(view.vnodes[vnodes.DEFAULT_VNODE], request)
-            return view_with(after), reply
-
-        if not self._repairs:
-            return controlplane.apply(metadata, command)
-        view, reply = decide_command(self._repairs, apply_documented, view_with(metadata), command)
-        return view.vnodes[vnodes.DEFAULT_VNODE], reply
 
     def _update_newest(self, gone: SegmentId) -> None:
         """Recompute a range's newest segments if the deleted segment `gone` was one of them."""
@@ -295,6 +324,31 @@ class CommandLog:
         self.versions[self.index] = VnodeVersion(place, entry, known, self._tops)
         if len(self.versions) > VERSIONS:
             self.versions.popitem(last=False)
+
+
+def apply_repaired(
+    repairs: frozenset[str], metadata: Metadata, command: Command
+) -> tuple[Metadata, CommandReply]:
+    """Apply a command, with these repairs; return the new metadata and the reply."""
+
+    def view_with(one: Metadata) -> View:
+        """Return a view whose only vnode has this metadata."""
+        return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
+
+    def apply_documented(view: View, request: Command) -> tuple[View, CommandReply]:
+        """Apply a command as the documented control plane does."""
+        after, reply = controlplane.apply(view.vnodes[vnodes.DEFAULT_VNODE], request)
+        return view_with(after), reply
+
+    if not repairs:
+        return controlplane.apply(metadata, command)
+    view, reply = decide_command(repairs, apply_documented, view_with(metadata), command)
+    return view.vnodes[vnodes.DEFAULT_VNODE], reply
+
+
+def is_same_reply(one: CommandReply, other: CommandReply) -> bool:
+    """Return whether two replies are equal, or are written alike in a log."""
+    return one == other or write_reply(one) == write_reply(other)
 
 
 def snapshot_fields(one: Segment | None) -> Term:

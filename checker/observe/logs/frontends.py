@@ -191,8 +191,24 @@ class FrontendLog:
         elif KIND_OF[op] == "start" and self.options:
             front = replace(front, options=self.options)
         check = partial(stamped.state_mismatch, event, call, front)
+        self._note_shown_repairs(front, seen, check)
         found = logged_calls.replay_exactly(front, seen, check)
         return [found] if found else self._try_alternatives(event, seen, front, before, check)
+
+    def _note_shown_repairs(
+        self, front: Frontend, seen: LoggedCall, check: StateCheck | None
+    ) -> None:
+        """Note each repair without which the reference would not have made this call as logged."""
+        demanded, shown = seen.repairs.demanded, self._report.shown_repairs
+        if not demanded:
+            return
+        unshown = [each for each in demanded - shown if repair_wrappers(seen.op, {each})]
+        if not unshown or not logged_calls.replay_exactly(front, seen, check):
+            return
+        for name in unshown:
+            without = replace(seen, repairs=Repairs(demanded=demanded - {name}))
+            if not logged_calls.replay_exactly(front, without, check):
+                shown.add(name)
 
     def _try_alternatives(
         self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
@@ -288,6 +304,8 @@ class FrontendLog:
         outcome = logged_calls.judge_call(fronts, replace(seen, planned=self._planned), None)
         if isinstance(outcome, Mismatch):
             return why_event_incomplete(event, seen, fronts[0]) or outcome
+        if len(fronts) == 1:
+            self._note_shown_repairs(fronts[0], seen, None)
         return [replace(each, options=options) for each in outcome] if is_free else outcome
 
     def _count_view(self, read: Read | None) -> None:

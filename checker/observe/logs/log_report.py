@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, EventPlace, LogHeader
+from malachi_model.checker.observe.logs.repair_coverage import RepairCoverage, repair_coverage
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
@@ -134,6 +135,10 @@ class LogReport:
     """The kinds of events that are logged completely, according to at least one header."""
     repairs: frozenset[str] = frozenset()
     """The repairs that the user says every node has, beside those that its header names."""
+    claimed_repairs: set[str] = field(default_factory=set)
+    """The repairs that the user or any header names."""
+    shown_repairs: set[str] = field(default_factory=set)
+    """The repairs without which some judged event would have been another."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
     """For each sort of problem with the log itself, its exit code and its first message."""
     nodes: dict[str, set[str]] = field(default_factory=dict)
@@ -162,6 +167,7 @@ class LogReport:
     def note_header(self, header: LogHeader) -> None:
         """Note a header's clock skew and logged kinds, and add the user's repairs to the header."""
         header.repairs |= self.repairs
+        self.claimed_repairs |= header.repairs
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
@@ -249,6 +255,10 @@ class LogReport:
                 reason = f"nothing is acknowledged in {counted(self.produces, 'produce')}"
             yield CheckedShare(name, judged, total, reason if reason or total else IDLE)
 
+    def repair_coverage(self) -> RepairCoverage:
+        """Return which of the claimed repairs the log has checked, and why not the others."""
+        return repair_coverage(self.claimed_repairs | self.repairs, self.shown_repairs)
+
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
         """Return the exit code for this report, given which invariants must be fully checked.
 
@@ -283,6 +293,7 @@ class LogReport:
         yield from self.flaw_lines()
         if self.events and not self.impossible:
             yield from self._unchecked_lines(required)
+            yield from self.repair_coverage().report_lines()
             nodes = ", ".join(nodes_phrase(*each) for each in sorted(self.nodes.items()))
             calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
@@ -323,6 +334,7 @@ class LogReport:
                 for first, times, allowance in sorted(self.variations.values())
             ],
             "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.coverage()],
+            "repairs": self.repair_coverage()._asdict(),
             "notes": self.flaw_lines(),
         }
 

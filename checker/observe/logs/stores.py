@@ -5,9 +5,11 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.calls import recorded_calls
 from malachi_model.checker.model.calls.terms import MalformedError, count, field, whole
+from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, parse_segment_id
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.repair_coverage import KEEP_LATCH
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
 from malachi_model.reference.store import Latch, Log
@@ -65,6 +67,8 @@ class StoreJudge:
         self._copies: OrderedDict[SegmentId, CopyState] = OrderedDict()
         self._unsure: set[SegmentId] = set()
         """The segments whose copy may have been changed by events that are missing from the log."""
+        self._dropped: OrderedDict[SegmentId, EventPlace] = OrderedDict()
+        """[REP-18] The segments whose copy the store has removed or truncated, with that event."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
         """The time from which the log has every event of this store."""
@@ -82,6 +86,8 @@ class StoreJudge:
         segment_id = parse_segment_id(field(event.fields, "segment", ""), "segment")
         before = self._copies.pop(segment_id, None)
         after = None if event.name == "drop" else copy_after(event, segment_id)
+        if KEEP_LATCH in event.header.repairs:
+            self._check_kept_latch(event, segment_id, before, after)
         if after is None:
             if before is not None and event.name != "drop":
                 self._copies[segment_id] = before._replace(failed=before.failed | {event.name})
@@ -99,6 +105,34 @@ class StoreJudge:
         if len(self._copies) > COPIES:
             self._copies.popitem(last=False)
         return after
+
+    def _check_kept_latch(
+        self,
+        event: LogEvent,
+        segment_id: SegmentId,
+        before: CopyState | None,
+        after: CopyState | None,
+    ) -> None:
+        """[REP-18] Note a drop, and report a batch that the store takes for a dropped copy.
+
+        Missing events excuse nothing, because no event opens such a copy again. A drop counts only
+        for a copy that the log has shown: a store that had none has nothing to keep.
+        """
+        if event.name == "drop" and before is not None:
+            self._dropped[segment_id] = event.place
+            if len(self._dropped) > COPIES:
+                self._dropped.popitem(last=False)
+        if event.name != "append" or after is None or segment_id not in self._dropped:
+            return
+        self._report.tally["stores", ""] += 1
+        if after.is_fenced:
+            self._report.shown_repairs.add(KEEP_LATCH)
+            return
+        said = f"a batch is stored in {key_text(segment_id)}, whose copy this store has dropped"
+        dropped, about = self._dropped.pop(segment_id), frozenset({segment_id})
+        self._report.add_impossible(
+            LogViolation(event.place, "stores", "REP-18", said, (dropped,), about)
+        )
 
     def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
         """Report a copy's impossible change, or count it as undecided if events may be missing."""

@@ -16,6 +16,7 @@ from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from malachi_model.checker.support.exits import Exit
 from tests.support.cluster_logs import judged, thinned
+from tests.support.schemas import validator
 
 ALL = tuple(REPAIRS)
 
@@ -135,3 +136,171 @@ def test_repairs_are_refused_for_a_history(tmp_path, capsys):
 
     assert run(["judge", path, "--repaired"]) == Exit.USAGE
     assert "--repaired or --repairs is for event logs and recordings" in capsys.readouterr().err
+
+
+# What repairs keep for good
+
+RANGE, S0 = ["t", 0], [["t", 0], 0]
+STORED, REFUSED = {"ok": 0}, {"error": ["sealed", 1]}
+
+
+def log_of(kinds, repairs, *events):
+    header = {"format": "malachi-events/1", "kinds": kinds, "skew_ms": 0, "repairs": repairs}
+    lines = [{"node": "b1", "n": n, "time": 1000 * n, **each} for n, each in enumerate(events, 1)]
+    return [header, *lines, {"footer": {"events": len(lines)}}]
+
+
+def append(reply):
+    return {"event": "append", "segment": S0, "count": 1, "reply": reply}
+
+
+FENCE = {"event": "fence", "segment": S0, "reply": {"ok": [1, 43]}}
+DROP = {"event": "drop", "segment": S0}
+
+
+@pytest.mark.parametrize(
+    "before",
+    [
+        [append(STORED), FENCE, DROP],
+        [append(STORED), DROP],
+        [append(STORED), DROP, DROP],
+        [FENCE, DROP, append({"error": "timeout"})],
+    ],
+)
+def test_a_store_with_keep_latch_takes_no_batch_for_a_dropped_copy(before):
+    kinds = ["append", "fence", "copy"]
+    forgets = judged(log_of(kinds, ["keep-latch"], *before, append(STORED)))
+    keeps = judged(log_of(kinds, ["keep-latch"], *before, append(REFUSED)))
+
+    assert [each.clause for each in forgets.impossible] == ["REP-18"]
+    assert (keeps.exit(["stores"]), keeps.repair_coverage().checked) == (Exit.OK, ["keep-latch"])
+    assert judged(log_of(kinds, [], *before, append(STORED))).impossible == []
+
+
+def test_a_store_that_had_no_copy_keeps_no_latch():
+    report = judged(log_of(["append", "fence"], ["keep-latch"], DROP, append(STORED)))
+
+    assert (report.impossible, report.repair_coverage().untested) == ([], ["keep-latch"])
+
+
+def entries(*commands, first=1):
+    return [
+        {"event": "command", "index": index, "command": command, "reply": reply}
+        for index, (command, reply) in enumerate(commands, first)
+    ]
+
+
+def snapshot(index, segments, **topic):
+    unheld = dict.fromkeys(("counter", "sequence", "head", "roll", "fence"))
+    block = {"unrecovered": False, "block": [0, 16, 16, "active", []], "segments": segments}
+    listed = {"state": "active", "policy": None, "keyspace_size": 16, "next_range_seq": 1}
+    state = {
+        "topics": [{"name": "t", "topic": listed, **topic}],
+        "ranges": [{"range": RANGE, **unheld, **block}],
+    }
+    return {"event": "snapshot", "index": index, "state": state}
+
+
+def commit(offset):
+    return ["commit_offset", "g", "t", [[RANGE, [0, offset]]]], "ok"
+
+
+CREATED = ["create_topic", "t", 4], {"ok": RANGE}
+OPENED = ["register_segment", RANGE, S0, ["b1"], 0], "ok"
+SEALED = CREATED, OPENED, (["seal_segment", S0, 1, 43, 1000], "ok")
+EXPIRED = *SEALED, (["delete_segment", S0], "ok")
+MOVED = *SEALED, (["set_segment_replicas", S0, ["b2"]], "ok")
+EDGE = [[0, 1, 0, ["b1"]]]
+
+
+@pytest.mark.parametrize(
+    ("repair", "commands", "forgets", "keeps"),
+    [
+        ("keep-edge", EXPIRED, snapshot(9, []), snapshot(9, EDGE)),
+        ("keep-edge", SEALED, snapshot(9, []), snapshot(9, [[4, 7, None, ["b1"]]])),
+        ("keep-edge", EXPIRED, snapshot(9, [[1, 0, None, ["b1"]]]), snapshot(9, [[1, 1, 0, []]])),
+        ("new-range-ids", (CREATED, (["delete_topic", "t"], "ok")), snapshot(9, []), None),
+        (
+            "commit-upward",
+            (CREATED, commit(5)),
+            snapshot(9, [], committed={"g": [[RANGE, [0, 2]]]}),
+            snapshot(9, [], committed={"g": [[RANGE, [0, 6]]]}),
+        ),
+        (
+            "fixed-head",
+            (CREATED, OPENED),
+            snapshot(9, [[0, 0, None, ["b2"]]]),
+            snapshot(9, [[0, 0, 1, ["b2"], 1]]),
+        ),
+        (
+            "expected-replicas",
+            MOVED,
+            snapshot(9, [[0, 0, 1, ["b2"]]]),
+            snapshot(9, [[0, 0, 1, ["b2"], 1]]),
+        ),
+    ],
+)
+def test_a_later_snapshot_has_what_a_repair_keeps(repair, commands, forgets, keeps):
+    def clauses(repairs, last):
+        report = judged(log_of(["command"], repairs, *entries(*commands), last))
+        assert not report.flaws
+        return [each.clause for each in report.impossible]
+
+    assert clauses(list(ALL), forgets) == [REPAIRS[repair].clause]
+    assert clauses([], forgets) == []
+    assert keeps is None or clauses(list(ALL), keeps) == []
+
+
+@pytest.mark.parametrize(("index", "code"), [(5, Exit.BROKEN), (6, Exit.UNDETERMINED)])
+def test_a_forgotten_edge_is_undecided_if_the_topic_may_be_a_new_one(index, code):
+    log = log_of(["command"], ["keep-edge"], *entries(*EXPIRED), snapshot(index, []))
+
+    assert judged(log).exit(["commands"]) == code
+
+
+def test_a_snapshot_without_positions_does_not_excuse_a_commit_that_goes_back():
+    def exit_after(offset):
+        events = *entries(CREATED, commit(5)), snapshot(3, []), *entries(commit(offset), first=4)
+        return judged(log_of(["command"], ["commit-upward"], *events)).exit(["commands"])
+
+    assert (exit_after(6), exit_after(2)) == (Exit.OK, Exit.UNDETERMINED)
+
+
+def test_a_reply_that_lacks_a_repair_is_reported_with_the_clause_of_the_repair():
+    report = judged(log_of(["command"], list(ALL), *entries(CREATED, commit(5), commit(2))))
+
+    assert [each.clause for each in report.impossible] == ["REP-12"]
+
+
+def test_the_report_names_every_repair_as_checked_or_not(tmp_path, capsys):
+    events = *entries(*EXPIRED), snapshot(4, EDGE)
+    path = saved(tmp_path / "e.jsonl", log_of(["command"], [], *events))
+    given = ["judge", path, "--repaired", "--require", "commands"]
+
+    assert run([*given, "--format", "json"]) == Exit.OK
+    report = json.loads(capsys.readouterr().out)
+    validator("judge").validate(report)
+    checked, untested, uncheckable = report["repairs"].values()
+    assert checked == ["keep-edge"]
+    assert ("keep-latch" in untested, "fence-primary" in uncheckable) == (True, True)
+    assert sorted(checked + untested + uncheckable) == sorted(ALL)
+
+    assert run(given) == Exit.OK
+    lines = [each for each in capsys.readouterr().out.splitlines() if each.startswith("Repairs ")]
+    named = [each.partition(": ")[2].split(", ") for each in lines]
+    assert named == [checked, untested, uncheckable]
+
+
+@pytest.mark.slow
+def test_a_repair_of_frontends_counts_as_checked_only_if_a_call_depends_on_it():
+    logs = (log_with(ALL, seed) for seed in range(20))
+    lines = next(each for each in logs if "read-horizon" in judged(each).shown_repairs)
+
+    assert "read-horizon" in judged(thinned(lines, ["command", "start"])).repair_coverage().untested
+
+
+def test_the_repairs_that_no_recording_shows_are_named(tmp_path, capsys):
+    path = saved(tmp_path / "r.jsonl", recording_with(with_dependencies(["commit-upward"])))
+
+    assert run(["judge", path, "--repairs", "commit-upward,keep-latch"]) == Exit.OK
+    assert "not checked, as no recording shows them: keep-latch\n" in capsys.readouterr().out

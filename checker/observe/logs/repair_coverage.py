@@ -1,0 +1,45 @@
+"""Sorts the repairs that the nodes are said to have by whether a log has checked them."""
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from malachi_model.checker.conform.variants import OF_FRONTENDS
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
+
+KEEP_LATCH = "keep-latch"
+IN_RECORDINGS = OF_FRONTENDS | OF_PLANE
+"""The repairs that change a call of a frontend, or the reply to its commands."""
+CHECKABLE = IN_RECORDINGS | {KEEP_LATCH}
+"""The repairs that change the answer of a frontend, the control plane or a store.
+
+The others change what a coordinator or a server decides, and no event says that.
+"""
+
+
+class RepairCoverage(NamedTuple):
+    """The claimed repairs in three groups, each in the order of their clauses."""
+
+    checked: list[str]
+    """Those without which some judged event would have been another."""
+    untested: list[str]
+    uncheckable: list[str]
+
+    def report_lines(self) -> Iterator[str]:
+        """Yield a line of the text report for each group that has a repair."""
+        for names, heading in (
+            (self.checked, "Repairs that the log shows at work"),
+            (self.untested, "Repairs not checked, as no judged event depends on them"),
+            (self.uncheckable, "Repairs not checked, as the judge has no check for them"),
+        ):
+            if names:
+                yield f"{heading}: {', '.join(names)}"
+
+
+def repair_coverage(claimed: Collection[str], shown: Collection[str]) -> RepairCoverage:
+    """Sort the `claimed` repairs, given those on which a judged event depended."""
+    names = [each for each in REPAIRS if each in claimed]
+    return RepairCoverage(
+        [each for each in names if each in shown],
+        [each for each in names if each in CHECKABLE and each not in shown],
+        [each for each in names if each not in CHECKABLE],
+    )
