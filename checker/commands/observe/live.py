@@ -1,5 +1,6 @@
-"""The options of `conform live` and `conform demo-server`. `live_runs` carries them out."""
+"""The options of `conform live` and `conform demo-server`. `live_runner` carries them out."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,15 @@ wrong_option = click.option(
     "--wrong", metavar="DEFECT", help="Give the demo a defect, such as D02."
 )
 key_option = click.option("--key", type=EXISTING, help="The key of --cert, if that file lacks it.")
+LONGEST_AGE = 10**10
+
+
+def age(text: str) -> float:
+    """Parse the age of a record in seconds, which may be 0."""
+    with suppress(ValueError):
+        if 0 <= float(text) <= LONGEST_AGE:
+            return float(text)
+    raise click.BadParameter(f"{text!r} is not an age: give seconds, from 0 to {LONGEST_AGE:,}")
 
 
 @click.command()
@@ -71,6 +81,13 @@ key_option = click.option("--key", type=EXISTING, help="The key of --cert, if th
     "--patience",
     type=seconds,
     help="Seconds to wait at the end for the cluster to recover. By default 30, or 10 with --demo.",
+)
+@click.option(
+    "--retention",
+    type=age,
+    metavar="SECONDS",
+    help="The cluster removes records from this age on; 0 if it has a size limit. Without it,"
+    " records that expire count as lost before protocol G3.",
 )
 @click.option("--demo", is_flag=True, help="Test a built-in simulated cluster, with faults.")
 @generation_option

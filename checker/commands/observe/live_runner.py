@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
+from math import ceil
 from pathlib import Path
 from secrets import token_urlsafe
 from tempfile import TemporaryDirectory
@@ -77,6 +78,7 @@ class LiveOptions:
     junit: Path | None
     markdown: Path | None
     form: Format
+    retention: float | None = None
 
     def check_consistency(self) -> None:
         """Raise CommandError for options that do not go together, or too long a --text."""
@@ -116,6 +118,7 @@ class LiveOptions:
             text=safe_text(self.text),
             plan=read_plan(self.faults) if self.faults else None,
             awaits_faults=self.demo or self.seconds is None,
+            retention=self.retention,
         )
 
     def node_access(self) -> Access:
@@ -256,6 +259,8 @@ async def _test_demo(
     login = "demo", access.password
     generation = (asked.generation or "G3").upper()
     wanted = servers.DemoSettings(generation, asked.wrong, login, seed=asked.seed)
+    if asked.retention is not None:
+        wanted = replace(wanted, retention_ms=ceil(asked.retention * 1000))
     if asked.tls:
         with TemporaryDirectory() as folder:
             cert, key = servers.make_certificate(Path(folder))

@@ -45,6 +45,8 @@ class ReadPage:
     records: tuple[HistoryRecord, ...] = ()
     cursor: str | None = None
     skipped: float = 0
+    young_from: float = NEVER
+    """The input line from which the records that were sent are too young to have expired."""
     root: int = 0
     """The input line of the first page in this page's chain of pages, linked by cursors."""
     digest: int | None = None
@@ -444,9 +446,11 @@ class ReaderState:
     def _may_have_expired(self, copy: RecordCopy, page: ReadPage) -> bool:
         """Return whether a record that the reader lacks may have been removed by retention.
 
-        It cannot have been if a read shows that this record, or an older one of its stream, still
-        exists.
+        It cannot have been if it is too young, or if a read shows that this record or an older one
+        of its stream still exists.
         """
+        if copy.record.copies[0].begun >= page.young_from:
+            return False
         if copy.is_single and not page.is_final and copy.last_asked > page.line:
             return False
         return page.stream.promise.allows_repeats or copy.record.copies[0].begun < self.oldest

@@ -21,6 +21,7 @@ from malachi_model.checker.observe.histories.records import (
     Ledger,
     RecordCopy,
 )
+from malachi_model.checker.support.wording import counted
 
 
 @dataclass(slots=True)
@@ -174,6 +175,7 @@ class EndChecker:
         """Write into the verdict how many records were judged, and why the others were not."""
         skipped = self._excused[Excuse.COUNTED] | self._excused[Excuse.UNCOUNTED]
         unread: set[RecordCopy] = set()
+        expired = self._accept_expired(streams)
         for record in ledger.records.values():
             delivered = sum(each.delivered < NEVER for each in record.copies)
             acknowledged = sum(each.outcome == "ok" for each in record.attempts)
@@ -195,8 +197,22 @@ class EndChecker:
                 )
         if unread & self._excused[Excuse.RETENTION]:
             verdict.notes.append("a reading lacks the oldest records, which may have expired")
+        if expired:
+            said = f"a reading lacks {counted(expired, 'record')} that other readers got"
+            verdict.notes.append(f"{said}, and that retention may have removed by then")
         if unread & self._disputed:
             verdict.notes.append("final readings differ in records that were never acknowledged")
+
+    def _accept_expired(self, streams: Sequence[PageStream]) -> int:
+        """Stop doubting delivered records that were old enough to expire; return their number.
+
+        That needs the age limit: without it, nothing tells their expiry from a loss.
+        """
+        if not streams or streams[0].promise.retention_ms is None:
+            return 0
+        expired = {each for each in self._excused[Excuse.RETENTION] if each.delivered < NEVER}
+        self._excused[Excuse.RETENTION] -= expired
+        return len(expired)
 
     def _is_undecided(self, copy: RecordCopy, skipped: set[RecordCopy]) -> bool:
         """Return True if the history does not show whether a record was stored or lost."""
@@ -219,6 +235,8 @@ def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
     `end` is the last page of that reader's read to the end of the stream.
     """
     first, line = copy.record.copies[0], end.gaps.get(gap, 0)
+    if gap is Excuse.RETENTION and first.begun >= end.page.young_from:
+        return False
     if gap is Excuse.RETENTION and not end.page.stream.promise.allows_repeats:
         return first.begun < min(line, end.oldest)
     return (first.delivered if gap is Excuse.RESUMED else first.begun) < line

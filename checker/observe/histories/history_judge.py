@@ -1,5 +1,6 @@
 """Judges a history in our own format: collects its events, then checks what the readers got."""
 
+from bisect import bisect_right
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -93,6 +94,33 @@ def group_of(asked: CommitCall | Committed) -> Group:
     return asked.group, asked.topic, asked.stream
 
 
+class SendTimes:
+    """Finds the produces that are too recent for retention to have removed their records."""
+
+    def __init__(self, retention_ms: float | None) -> None:
+        self._retention_ms = retention_ms
+        self._lines: list[int] = []
+        self._times: list[float] = []
+        """For each line, the earliest time of this produce and all later ones."""
+
+    def note_produce(self, line: int, time: float | None) -> None:
+        """Note when a produce began. One without a time may be of any age."""
+        if self._retention_ms is None:
+            return
+        began = -anomalies.NEVER if time is None else time
+        while self._times and self._times[-1] >= began:  # clocks of clients may differ
+            line, _ = self._lines.pop(), self._times.pop()
+        self._lines.append(line)
+        self._times.append(began)
+
+    def young_from(self, now: float | None) -> float:
+        """Return the line from which no produce so far can have expired at a time."""
+        if now is None or self._retention_ms is None:
+            return anomalies.NEVER
+        at = bisect_right(self._times, now - self._retention_ms)
+        return self._lines[at] if at < len(self._lines) else anomalies.NEVER
+
+
 class NativeHistory:
     """Collects the events of a native history one by one, and then judges them."""
 
@@ -103,6 +131,7 @@ class NativeHistory:
         self._ledger = Ledger(self._promise)
         self._streams: dict[tuple[str, str], PageStream] = {}
         self._positions = Positions(self._found)
+        self._sends = SendTimes(None)
         self._open: dict[int, tuple[native.Invoked, Attempt | ReadPage | int]] = {}
         """The calls that have not ended, by id, each with the data noted when it began."""
 
@@ -110,6 +139,7 @@ class NativeHistory:
         """Record the next event of the history: its header, a call's start or end, or a fault."""
         if isinstance(event, native.Promise):
             self._promise, self._ledger = event, Ledger(event)
+            self._sends = SendTimes(event.retention_ms)
             return
         self._verdict.events += 1
         match event:
@@ -117,6 +147,7 @@ class NativeHistory:
                 self._end_call(line, event)
             case native.Produce():
                 self._verdict.produced += len(event.records)
+                self._sends.note_produce(line, event.time)
                 self._open[event.id] = event, self._ledger.begin_produce(line, event)
             case Consume():
                 self._open[event.id] = event, self._stream_of(event).begin_page(line, event)
@@ -146,6 +177,7 @@ class NativeHistory:
             if got.outcome == "ok" and isinstance(asked, Consume):
                 self._verdict.delivered += len(got.records)
                 records = [self._ledger.intern_record(asked.topic, *each) for each in got.records]
+                noted.young_from = self._sends.young_from(got.time)
                 noted.stream.fill_page(line, noted, asked.origin, got, tuple(records))
         elif isinstance(asked, CommitCall):
             self._positions.end_commit(line, noted, asked, got.outcome)

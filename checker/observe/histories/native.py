@@ -43,6 +43,8 @@ class Promise:
     """Whether the system tells a reader when a page skips expired records."""
     topics: Topics = "new"
     """Whether the topics may hold records from before the history."""
+    retention_ms: float | None = None
+    """The age below which unreported retention removes no record; None if it is not known."""
 
     @property
     def allows_repeats(self) -> bool:
@@ -60,6 +62,8 @@ class Produce:
     topic: str
     records: tuple[tuple[str | None, str], ...]
     """The key and the value of each record."""
+    time: float | None = None
+    """The line's time in milliseconds, if it has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +119,8 @@ class CallOutcome:
     cursor: str | None = None
     skipped: float = 0
     """The number of records reported as skipped; infinite if the number is unknown."""
+    time: float | None = None
+    """The line's time in milliseconds, if it has one and the call succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +177,18 @@ def parse_header(header: object) -> Promise:
         known = get_args(SETTINGS[name])
         if value not in known:
             raise HistoryError(f"{name} is {quote(value)}, and not one of {', '.join(known)}")
+    if (age := header.get("retention_ms")) is not None:
+        if (number := parse_time(age)) is None or number < 0:
+            raise HistoryError(f"retention_ms is {quote(age)}, and not a number of 0 or more")
+        given |= {"retention": "unreported", "retention_ms": number}
     return Promise(**given)
+
+
+def parse_time(value: object, _name: str = "time") -> float | None:
+    """Return a number of milliseconds, or None for any other value, such as a date."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    return value if abs(value) < 1 << 64 else None
 
 
 class Calls:
@@ -310,7 +327,7 @@ def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Call
     elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
         raise HistoryError(f"skipped is {quote(skipped)}, and neither a count nor {UNKNOWN!r}")
     cursor = None if to is None else parse_cursor(to, "cursor")
-    return CallOutcome(outcome, number, got, cursor, skipped)
+    return CallOutcome(outcome, number, got, cursor, skipped, parse_time(found.get("time")))
 
 
 def parse_records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
@@ -366,7 +383,7 @@ def quote(value: object) -> str:
 
 POSITION = ("group", "topic", "stream")
 INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], Mapping[str, object]]] = {
-    "produce": (Produce, ("topic", "records"), {}),
+    "produce": (Produce, ("topic", "records"), {"time": None}),
     "consume": (Consume, ("topic", "stream"), {"from": None, "final": False}),
     "commit": (CommitCall, (*POSITION, "cursor"), {}),
     "committed": (Committed, POSITION, {}),
@@ -377,5 +394,6 @@ READERS: Mapping[str, Callable[[object, str], Any]] = {
     **dict.fromkeys(("from", "cursor"), parse_cursor),
     "records": parse_records,
     "final": parse_flag,
+    "time": parse_time,
 }
 FIELDS = {"invoke", "op", "client", "frontend", "node", *READERS}

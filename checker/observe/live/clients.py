@@ -37,6 +37,8 @@ class TopicClient(ABC):
 
     repeats_after_splits = False
     """Whether a reader is given old records again when its range is split or merged."""
+    reports_expiry = True
+    """Whether a page says how many records it skips because retention has removed them."""
 
     def __init__(self, nodes: Nodes, recorder: HistoryRecorder) -> None:
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic

@@ -11,6 +11,8 @@ from itertools import count
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+import orjson
+
 from malachi_model.checker.observe.histories.anomalies import shorten
 from malachi_model.checker.observe.live import frames
 from malachi_model.checker.observe.live.clock import monotonic
@@ -46,6 +48,9 @@ UNTRUSTED: Mapping[int, str] = {
 ABOUT_CERTIFICATE = re.compile(r"alert .*(certificate|unknown ca|access denied|decrypt error)")
 """Matches the TLS alerts with which a server refuses a client certificate, or the lack of one."""
 CLOSED = "the connection was closed"
+SHUT_DOWN = "the node shuts down"
+JSON_OBJECT = b'{"'
+"""How a line of JSON begins. Read as a frame's length, that would be far above any limit."""
 HANG_UPS = (CLOSED, "connection reset by peer", "broken pipe")
 Lane = Literal["writes", "reads"]
 """Selects one of the two connections to a node: one for writes, and one for reads.
@@ -172,6 +177,9 @@ class Connection:
         try:
             while True:
                 head = await reader.readexactly(frames.LENGTH.size)
+                if head.startswith(JSON_OBJECT) and await _is_goodbye(head, reader):
+                    self.close(SHUT_DOWN)
+                    return
                 if (size := int.from_bytes(head)) > self._longest:
                     raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
                 frame = await reader.readexactly(size)
@@ -215,6 +223,18 @@ class Connection:
             self._streams.pop(correlation)(None)
         elif not correlation:
             self.close(self._node.access.redact(str(error)))
+
+
+async def _is_goodbye(head: bytes, reader: asyncio.StreamReader) -> bool:
+    """Read the rest of a line of JSON, and return whether it announces the node's shutdown.
+
+    A node that stops gracefully writes such a line to each client, without a length before it.
+    """
+    try:
+        line = orjson.loads(head + await reader.readline())
+    except ValueError:  # it is no JSON, or longer than the reader's buffer
+        return False
+    return line.get("shutdown") is True
 
 
 class LiveNode:

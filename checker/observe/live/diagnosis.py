@@ -7,6 +7,7 @@ beginning when the run ends, show whether the cluster still has it.
 from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
@@ -14,7 +15,8 @@ from typing import NamedTuple
 import orjson
 
 from malachi_model.checker.observe.histories.anomalies import Anomaly, Sighting
-from malachi_model.checker.observe.histories.native import OUTCOMES
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import OUTCOMES, Promise, read_events
 from malachi_model.checker.observe.live.clients import AUDITOR, MARKER, NO_TOPIC
 from malachi_model.checker.observe.live.frames import Fields
 from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault
@@ -33,6 +35,10 @@ CAUSES: Mapping[str, str] = {
     "position": "a node does not keep a group's commits",
 }
 """What each symptom points to. A symptom is a kind of loss, or any other kind of anomaly."""
+EXPIRY = (
+    "only the oldest records are gone, and this client protocol does not report expiry: if the"
+    " cluster has retention, give its age limit with --retention SECONDS"
+)
 
 
 class Incident(NamedTuple):
@@ -58,6 +64,9 @@ class Diagnosis:
     """Reads a history that `HistoryRecorder` wrote, and explains its anomalies."""
 
     def __init__(self, path: Path, anomalies: Sequence[Anomaly]) -> None:
+        self._path = path
+        self._hides_expiry = False
+        """Whether retention would go unnoticed: no page reports it, and nobody has declared it."""
         self._times = array("d", [0])
         """The second of each line."""
         self._faults: list[FaultSpan] = []
@@ -83,7 +92,9 @@ class Diagnosis:
         with path.open("rb") as file:
             for number, line in enumerate(map(orjson.loads, file), 1):
                 self._times.append(line.get("time", 0) / 1000)
-                if "invoke" in line:
+                if "format" in line:
+                    self._hides_expiry = line.get("generation") != "G3" and "retention" not in line
+                elif "invoke" in line:
                     under_way[line["invoke"]] = line | {"line": number}
                     if not self._ending and line["client"].startswith((MARKER, AUDITOR)):
                         self._ending = number
@@ -135,11 +146,23 @@ class Diagnosis:
             return said + "".join(
                 f"; the last fault before that is {each.name} {each.node}" for each in before
             )
+        if self._looks_like_expiry():
+            return EXPIRY
         for symptom, same in self.symptoms.items():
             first = min(each.seconds for each in same)
             said = f"{CAUSES[symptom]} ({len(same):,} {symptom}, from second {first:.1f} on)"
             return f"{said}; {self._faults_during(same)}" if self._faults else said
         return ""
+
+    def _looks_like_expiry(self) -> bool:
+        """Return whether records that were read are gone, and retention explains every anomaly."""
+        if not self._hides_expiry or GONE not in self.symptoms:
+            return False
+        events = (
+            (line, replace(event, retention="unreported") if isinstance(event, Promise) else event)
+            for line, event in read_events(self._path)
+        )
+        return not judge_history(events).anomalies
 
     def _faults_during(self, same: Sequence[Incident]) -> str:
         """Return a phrase that names the faults which were most often on during these incidents."""

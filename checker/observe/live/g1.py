@@ -34,6 +34,7 @@ class G1(clients.TopicClient):
     """The client for protocol generations G1 and G2, which uses the API keys 2 to 4."""
 
     repeats_after_splits = True
+    reports_expiry = False
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Send records through the next node in round-robin order."""

@@ -48,6 +48,8 @@ class LiveSettings:
     awaits_faults: bool = True
     """Whether the clients go on after `seconds`, until each fault has been tried once."""
     topic: str = field(default_factory=new_topic)
+    retention: float | None = None
+    """The age in seconds from which the cluster may remove a record; None if it removes none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,13 +137,21 @@ async def run_live(
         faults = settings.plan.faults if settings.plan else ()
         repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
         delivery = "at-least-once" if repeats else "exactly-once"
-        recorder.begin(delivery=delivery, generation=generation, nodes=ran.nodes, seed=ran.seed)
+        header = {"generation": generation, "nodes": ran.nodes, "seed": ran.seed}
+        recorder.begin(delivery=delivery, **retention_header(client, settings.retention), **header)
         await _run_workload(client, settings, watcher, ran)
         recorder.end()
     finally:
         preparing.cancel()
         nodes.close()
     return ran
+
+
+def retention_header(client: TopicClient, seconds: float | None) -> dict[str, object]:
+    """Return what a history's header says of retention: nothing if the pages report it."""
+    if seconds is None or client.reports_expiry:
+        return {}
+    return {"retention": "unreported", "retention_ms": seconds * 1000}
 
 
 async def _run_workload(

@@ -9,7 +9,13 @@ from random import Random
 from typing import Concatenate
 
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.cluster import coordinating, producing, refreshing, rolling
+from malachi_model.checker.model.cluster import (
+    coordinating,
+    producing,
+    refreshing,
+    retaining,
+    rolling,
+)
 from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.model.cluster.consuming import read_copy
 from malachi_model.checker.model.cluster.state import Request, Setup, Task
@@ -19,6 +25,7 @@ from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.frontend import Options
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Positions
@@ -72,10 +79,12 @@ class RunningCluster(Cluster):
     It adds a serial number to each record as a last header, which clients never see.
     """
 
-    def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
+    def __init__(
+        self, rules: Rules, seed: int, roll_ms: int, retention_ms: int | None = None
+    ) -> None:
         super().__init__(SETUP, rules, initial_parts(SETUP)[:-1])
         self._random = Random(seed)  # noqa: S311 - delays are no secret
-        self._roll_ms = roll_ms
+        self._roll_ms, self._retention_ms = roll_ms, retention_ms
         self._began, self._serials = monotonic(), count()
         self._producing: dict[bytes, OpenProduce] = {}
         self._created: dict[TopicName, vocabulary.Millis] = {}
@@ -132,7 +141,7 @@ class RunningCluster(Cluster):
         self.following, self.late, self.possible = [], [], []
 
     async def run_timers(self, front: str) -> None:
-        """Run a node's periodic tasks for ever: rolls, refreshes, failover and orphan seals."""
+        """Run a node's periodic tasks for ever: rolls, refreshes and the coordinator's passes."""
         for tick in count():
             # A round takes the longer the more topics there are, so there are fewer rounds then.
             topics = list(self._created.items())
@@ -149,6 +158,9 @@ class RunningCluster(Cluster):
             if tick % 4 == 0 and front == min(BROKERS.keys() - self.halted):
                 self.start_act(coordinating.fail_over, front, None)
                 self.start_act(coordinating.seal_orphans, front)
+                if self._retention_ms is not None:
+                    policy = RetentionPolicy(vocabulary.Millis(self._retention_ms), None)
+                    self.start_act(retaining.apply_retention, front, policy, True)
 
     def is_fault_chosen(self, _kind: str) -> bool:
         """Return whether to lose a message: at random while the network fault is on, else not."""

@@ -53,6 +53,8 @@ class DemoSettings:
     A tenth of the topic's age is added. So a short run closes many segments, and a long run does
     not pile up too many.
     """
+    retention_ms: int | None = None
+    """How long a sealed segment is kept, in milliseconds; None for ever."""
 
 
 def demo_rules(wrong: str | None) -> Rules:
@@ -70,7 +72,9 @@ class Demo:
     """A demo cluster of three nodes that listen on the loopback."""
 
     def __init__(self, wanted: DemoSettings) -> None:
-        self.cluster = RunningCluster(demo_rules(wanted.wrong), wanted.seed, wanted.roll_ms)
+        self.cluster = RunningCluster(
+            demo_rules(wanted.wrong), wanted.seed, wanted.roll_ms, wanted.retention_ms
+        )
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
         self._sessions: dict[DemoSession, None] = {}
