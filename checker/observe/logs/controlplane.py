@@ -124,7 +124,8 @@ class CommandLog:
 
     def _note_kept_edge(self, shown: Metadata) -> None:
         """[REP-10] Count the repair as shown if a snapshot lists what a deletion has left."""
-        if self._kept_edge in shown.segments and not shown.segments[self._kept_edge].length:
+        kept = shown.segments.get(self._kept_edge) if self._kept_edge else None
+        if kept is not None and kept.length == 0:
             self._report.shown_repairs.add("keep-edge")
 
     def _compare_snapshot(self, event: LogEvent, index: int, shown: Metadata) -> None:
