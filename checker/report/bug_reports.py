@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from shlex import quote
 from textwrap import dedent, fill
 
 from malachi_model.checker.model.findings.bugs import REPOSITORY, Bug, source_of
@@ -14,11 +15,14 @@ from malachi_model.checker.report.exunit.elixir_files import HELPER, IMITATED, e
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.hole_overview import (
     NEW_COMMANDS,
+    NO_REPAIR,
     WIDTH,
     earlier_fixes,
+    model_commands,
     planned_repairs,
 )
 from malachi_model.checker.report.sequence_diagrams import legend_of, sequence_svg
+from malachi_model.checker.search.report import Trace
 
 ONE_NODE = "`f1` and `b1` are one node."
 MODEL_DIFFERS = (
@@ -32,7 +36,7 @@ RECOVERY_DIFFERS = (
 ).format(commit=source_of("BrokerServer")[1])
 WHAT_RAN = {
     "run": "a copy of Malachi's `Broker` and `Metadata`, under imitated servers and stores",
-    "read": "no Malachi code that is at fault; the model was compared with the source",
+    "read": "not the code that triggers it in today's Malachi",
     "modelled": "no Malachi code; the steps were not traced through the source",
 }
 
@@ -80,6 +84,8 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
     if bug.hole:
         yield f"{bug.hole.way} (A frontend is a node's `BrokerServer`, and its view is the cache.)"
     yield f"What it takes: {bug.needs}"
+    if bug.steps:
+        yield "\n".join(f"{number}. {step}" for number, step in enumerate(bug.steps, 1))
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
     yield "### Place"
@@ -102,6 +108,14 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
         yield f"{number}. {label}"
         yield from (f"     {line}" for line in shown.message_lines(number))
     yield f"This breaks a promise: {run.trace.law.sentence}"
+
+
+def model_run_lines(bug: Bug, trace: Trace) -> Iterator[str]:
+    """Yield the text of a bug's `model_run`. Its lines are numbered by the script."""
+    yield "Its run in the model, which does the same with all repairs:"
+    yield from (move.label for move in trace.moves)
+    yield f"This breaks a promise: {trace.law.sentence}"
+    yield f"See it again: malachi-model check {quote(bug.model_run)}"
 
 
 def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
@@ -128,14 +142,23 @@ def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Itera
 
 def _evidence_items(bug: Bug) -> Iterator[str]:
     """Yield the Markdown list items on a bug's evidence: what was run, read and not tried."""
-    model = "conformance tests on " if bug.scenarios else "a model of the protocol, and "
-    yield f"- Run: {model}{WHAT_RAN[bug.evidence]}."
+    if bug.scenarios:
+        yield f"- Run: conformance tests on {WHAT_RAN[bug.evidence]}."
+    elif bug.hole or model_commands(bug):
+        yield f"- Run: a model of the protocol, and {WHAT_RAN[bug.evidence]}."
+    else:
+        yield f"- Run: no model of it, and {WHAT_RAN[bug.evidence]}."
     yield "- Read, by a language model: the functions above and their callers, at those commits."
-    yield "- Not tried: a running cluster."
+    if bug.on_nodes:
+        yield f"- On running nodes of v0.7.8, with five lines changed: {bug.on_nodes}"
+    yield f"- Not tried: a running cluster{' of a later version' if bug.on_nodes else ''}."
 
 
 def _fix_options(bug: Bug) -> Iterator[str]:
     """Yield the ways to deal with a bug as lettered paragraphs, then the recommendation."""
+    if bug.unrepaired:
+        yield f"{NO_REPAIR} {bug.unrepaired} The model has no such repair, so we recommend none."
+        return
     changes = [
         f"`{it.name}`, in {_code_list(it.places)}. {it.title}, which this repair makes more"
         f" likely. {it.fix}"
@@ -161,17 +184,20 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what is assumed in a bug's report, and what its repair could break."""
     yield from [bug.doubt] if bug.doubt else ()
     yield "The files were read at different commits, so no one version is shown to have all of it."
-    yield "The fix has never run in Malachi, and its cost was not measured."
+    if not bug.unrepaired:
+        yield "The fix has never run in Malachi, and its cost was not measured."
     if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):
         yield NEW_COMMANDS
 
 
 def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
     """Yield the paragraphs that say how to reproduce a bug and so verify its fix."""
-    if bug.scripts:
+    if commands := model_commands(bug):
         yield "These break a promise in the model, and print the steps that a test has to play:"
-        commands = [f"malachi-model check {each}:callers=today" for each in bug.scripts]
-        yield _code_block("\n".join(commands), "sh")
+        yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
+        return
+    if bug.steps:
+        yield "The model has no run of this bug. A test has to play the steps above."
         return
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"

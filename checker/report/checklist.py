@@ -14,7 +14,7 @@ def checklist() -> Iterator[str]:
         "The Broker is safe only if its callers keep these assumptions. Ask each question that your"
         " change touches; the safe answer is yes. `malachi-model assumptions A21` and"
         " `malachi-model findings F63` show the shortest run in which a no does harm."
-        " **Not today** marks a known hole of Malachi."
+        " **Not today** marks a known bug of Malachi."
         " `malachi-model assumptions --checklist` prints this page."
     )
     for part in PARTS:

@@ -89,6 +89,7 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
                 f"Assumed: {each.sentence} ({each.clause})\nWithout it: {each.without}\n"
                 f"A user sees: {each.clients_see}"
             )
+            words += each.in_malachi and f"\nIn Malachi: {each.in_malachi}"
             pinned = (each.law, each.steps, each.scope, each.build)
             return ExpectedSearch(
                 "assumption", each.name, each.title, words, *pinned, states=each.states

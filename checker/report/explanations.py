@@ -7,6 +7,7 @@ from inspect import getsourcefile, getsourcelines, unwrap
 from pathlib import Path
 
 from malachi_model.checker.model.defects.seeding import Defect, all_checks
+from malachi_model.checker.model.findings.bugs import bug_shown_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, Remedy
 from malachi_model.checker.model.findings.holes import ASSUMED, hole_of, repair_in_words
 from malachi_model.checker.model.findings.today import STATUSES
@@ -118,6 +119,8 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
         yield "cause", f"{cause.title} (the hole {cause.name}: {', '.join(cause.variants)})"
     if (name := ASSUMED.get(finding.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
+        if (bug := bug_shown_by(finding.name)) is not None:
+            yield "today", f"Malachi breaks that assumption: malachi-model findings {bug.name}"
     if finding.seen_as:
         yield "seen as", finding.seen_as
     yield from (("assumes", each) for each in finding.assumes)

@@ -14,10 +14,11 @@ WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 LEGEND = (
     "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
-    " which also chose the order. modelled: in the model alone. None was seen on a running cluster."
-    " The files were read at commits of several versions; each place names its own. +1: and one"
-    " more repair."
+    " which also chose the order. modelled: in the model alone. The files were read at commits of"
+    " several versions; each place names its own. split-ids was also seen on running nodes of"
+    " v0.7.8, and with caveats expired-range, blank-primary and short-set. +1: and one more repair."
 )
+NO_REPAIR = "No repair closes it."
 SUBJECTS: Mapping[str, Bug | Hole] = {
     **BUGS,
     **{it.name: it for it in HOLES if it.name not in BUGS},
@@ -39,15 +40,16 @@ def bug_count_sentence() -> str:
     """Return a sentence that counts Malachi's bugs."""
     holes = sum(each.hole is not None for each in BUGS.values())
     hiding = sum(each.hides for each in BUGS.values())
+    unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
     return (
-        f"Malachi, as read, has {len(BUGS)} known bugs: {holes} holes of its protocol, and"
-        f" {len(BUGS) - holes} in its code. {hiding} can lose or hide records."
+        f"Malachi, as read, has {len(BUGS)} known bugs, {holes} of them holes of its protocol."
+        f" {hiding} can lose or hide records. {unrepaired} have no repair."
     )
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
     """Return a bug's cells in the table. Several repairs are shown as the first and a count."""
-    first, *others = bug.repairs or ["a local fix"]
+    first, *others = bug.repairs or ["a local fix" if bug.fix else "none"]
     repair = f"{first} +{len(others)}" if others else first
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
@@ -81,6 +83,14 @@ def earlier_fixes(bug: Bug) -> list[Bug]:
     return [BUGS[name] for step in planned_repairs(bug) for name in step.after]
 
 
+def model_commands(bug: Bug) -> list[str]:
+    """Return the commands that show the model's runs of a bug that is no hole, if it has any."""
+    commands = [f"check {each}:callers=today" for each in bug.scripts]
+    if bug.finding or bug.model_run:
+        commands.append(f"findings {bug.finding or bug.name}")
+    return commands
+
+
 def _facts_of_bug(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe one of Malachi's bugs, by heading."""
     hole = bug.hole
@@ -92,12 +102,14 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "What happens": hole.way if hole else "",
         "A user sees": bug.seen_as,
         "It takes": bug.needs,
+        **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
         "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
         **{f"Place {number}": text for number, text in enumerate(places, 1)},
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
+        "On v0.7.8": bug.on_nodes,
         "Scenarios": ", ".join(bug.scenarios),
-        "In the model": ", ".join(f"check {each}:callers=today" for each in bug.scripts),
-        "The repair": bug.fix or changes,
+        "In the model": ", ".join(model_commands(bug)),
+        "The repair": bug.fix or changes or f"{NO_REPAIR} {bug.unrepaired}",
         "Order of work": ", then ".join(needed),
         "A smaller fix": bug.instead and f"{bug.instead} This was not searched on the model.",
     }
@@ -147,7 +159,8 @@ def all_descriptions() -> Iterator[str]:
     yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
     yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed_findings().items():
-        yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}")
+        today = each.in_malachi and f". In Malachi, {each.in_malachi}"
+        yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}{today}")
     yield ""
     yield "The shortest run of one: findings F6. Where they were looked for: findings --places"
 
@@ -156,7 +169,8 @@ def plan_lines() -> Iterator[str]:
     """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
     yield fill(
         "The repairs for Malachi, in the order in which to adopt them. Each needs only"
-        " earlier ones. They were checked on the model, and have never run in Malachi."
+        " earlier ones. They were checked on the model, and have never run in Malachi. The model"
+        " takes shortcuts, so first read the limits in `malachi-model spec repairs`."
         f" {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
     )
@@ -170,7 +184,8 @@ def plan_lines() -> Iterator[str]:
     for step in PLAN.values():
         yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
         yield from fact_lines(facts_of_step(step))
-    yield from ("", AFTERWARDS)
+    left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
+    yield from ("", AFTERWARDS, f"No step closes these bugs: {left}.")
 
 
 def facts_of_step(step: PlannedRepair) -> dict[str, str]:

@@ -10,7 +10,7 @@ import click
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
 from malachi_model.checker.model.defects.defects import CORRECTED
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, assumption_named
-from malachi_model.checker.model.findings.bugs import BUGS, HOLES, Bug
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES, Bug, bug_shown_by
 from malachi_model.checker.model.findings.findings import (
     FINDINGS,
     Finding,
@@ -23,10 +23,16 @@ from malachi_model.checker.model.findings.holes import ASSUMED, Hole, hole_of
 from malachi_model.checker.model.findings.plan import PLAN
 from malachi_model.checker.model.findings.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status, status_of
+from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
-from malachi_model.checker.report.bug_reports import bug_report, run_lines, run_picture
+from malachi_model.checker.report.bug_reports import (
+    bug_report,
+    model_run_lines,
+    run_lines,
+    run_picture,
+)
 from malachi_model.checker.report.checklist import checklist
 from malachi_model.checker.report.expectations import RecordResults, print_results
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
@@ -39,6 +45,8 @@ from malachi_model.checker.report.hole_overview import (
     planned_repairs,
     table_lines,
 )
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import say, write_json
@@ -126,7 +134,8 @@ def findings(
         return write_exunit_tests(statuses, tests)
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs = {} if searched.unsearched else search_with_todays_callers(statuses)
-    code = worst([searched.exit, Exit.BROKEN if runs is None else Exit.OK])
+    played = play_model_runs(subjects if names else [*BUGS.values()])
+    code = worst([searched.exit, Exit.BROKEN if runs is None or played is None else Exit.OK])
     expectations.save_counterexamples(searched.caught, folder)
     save_pictures(subjects, runs or {}, folder)
     if form == "json":
@@ -137,7 +146,7 @@ def findings(
     if not names:
         say("\n".join((*table_lines(), *(all_descriptions() if is_whole else ()))))
     for subject in subjects:
-        show_bug_or_hole(subject, runs or {}, is_whole=is_whole)
+        show_bug_or_hole(subject, runs or {}, played or {}, is_whole=is_whole)
     show_findings(names, searched, is_whole=is_whole)
     return code
 
@@ -160,14 +169,21 @@ def save_pictures(
 
 
 def show_bug_or_hole(
-    subject: Bug | Hole, runs: Mapping[str, HarmfulRun], *, is_whole: bool
+    subject: Bug | Hole,
+    runs: Mapping[str, HarmfulRun],
+    played: Mapping[str, Trace],
+    *,
+    is_whole: bool,
 ) -> None:
-    """Describe a bug or a hole. For a bug, add the run of its main finding if `runs` has it."""
+    """Describe a bug or a hole. For a bug, add its main finding's run or its own, if it has one."""
     say("\n".join(description_lines(subject, has_findings=is_whole or isinstance(subject, Hole))))
     if isinstance(subject, Bug):
         if subject.hole and (status := status_of(subject.hole)).finding in runs:
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
-        say(f"As a report, with its test: malachi-model findings {subject.name} --issue")
+        if subject.name in played:
+            say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
+        test = "" if subject.steps else ", with its test"
+        say(f"As a report{test}: malachi-model findings {subject.name} --issue")
 
 
 def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
@@ -176,6 +192,7 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
     With `is_whole`, the name of a hole also prints the runs of all its findings.
     """
     named = {it.name for each in names if (it := finding_named(each))}
+    named |= {BUGS[each].finding for each in map(str.lower, names) if each in BUGS}
     shown = [
         each
         for each in searched.caught
@@ -192,7 +209,8 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
         said = f"{name} was a bug in the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
-    variants = dict.fromkeys(BUGS, ()) | {hole.name: tuple(hole.variants) for hole in HOLES}
+    variants = {bug.name: [bug.finding] if bug.finding else [] for bug in BUGS.values()}
+    variants |= {hole.name: [*hole.variants] for hole in HOLES}
     wanted = [each for name in names for each in variants.get(name.lower(), (name,))]
     for name in (each for each in wanted if finding_named(each) is None):
         known = [*SUBJECTS, *(word for each in FINDINGS for word in (each.name, each.title))]
@@ -216,13 +234,13 @@ def show_bug_report(names: Sequence[str]) -> Exit:
         raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
     if (bug := BUGS.get(names[0].lower())) is None:
         first = select_findings(names)[0].name
+        if (shown := bug_shown_by(first)) is not None:
+            raise CommandError(f"{first} is a finding: name its bug, {shown.name}")
         hole = hole_of(first)
-        if hole is not None and hole.name in BUGS:
-            raise CommandError(f"{first} is a finding: name its bug, {hole.name}")
         why = status_of(hole).in_words if hole else "the result of a broken assumption"
         raise CommandError(f"{names[0]} needs no report: it is {why}", Exit.NOTHING)
     runs = search_with_todays_callers([status_of(bug.hole)] if bug.hole else [])
-    if runs is None:
+    if runs is None or play_model_runs([bug]) is None:
         return Exit.BROKEN
     say(bug_report(bug, next(iter(runs.values()), None)))
     return Exit.OK
@@ -243,6 +261,23 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
             f"{each.finding} is listed as {each.verdict} in today.toml, but {found} in {each.scope}"
         )
     return None if wrong else {name: run for name, run in runs.items() if run}
+
+
+def play_model_runs(subjects: Sequence[Bug | Hole]) -> dict[str, Trace] | None:
+    """Play the `model_run` of each bug that has one, and return its counterexample by bug.
+
+    If a run breaks no promise, print that and return None.
+    """
+    played = {}
+    for bug in (each for each in subjects if isinstance(each, Bug) and each.model_run):
+        report = search(model_named(bug.model_run))
+        if report.stopped_by is not None:
+            raise KeyboardInterrupt
+        if report.trace is None:
+            output.complain(f"{bug.name} is listed in bugs.toml, but its run breaks no promise")
+            return None
+        played[bug.name] = report.trace
+    return played
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
@@ -307,7 +342,8 @@ def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
 
 def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[str, object]:
     """Return the JSON fields for the bugs, named or shown by a finding, and for their repairs."""
-    names = {it.name for each in chosen if (it := hole_of(each.name))} | {it.name for it in named}
+    names = {it.name for each in chosen if (it := bug_shown_by(each.name))}
+    names |= {it.name for it in named}
     bugs = [each for each in BUGS.values() if each.name in names]
     needed = {step.name for each in bugs for step in planned_repairs(each)}
     return {

@@ -59,6 +59,8 @@ class Assumption:
     """The number of states searched, if no invariant fails."""
     clients_see: str = ""
     """The effect that clients see when the assumption does not hold."""
+    in_malachi: str = ""
+    """How Malachi breaks the assumption, if no status of a finding says so."""
 
 
 def append_despite_fence(

@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.model.findings.holes import CAUSES, Hole
+from malachi_model.checker.model.findings.holes import CAUSES, Hole, hole_of
 from malachi_model.checker.model.findings.today import STATUSES, Evidence, Status, status_of
 from malachi_model.checker.support.inputs import shipped_toml
 
 
 @dataclass(frozen=True, slots=True)
 class Bug:
-    """A hole that Malachi's callers can reach, or a place where it breaks the specification.
+    """A hole that Malachi's callers can reach, or another place where it does harm.
 
     `bugs.toml` explains the fields.
     """
@@ -34,10 +34,15 @@ class Bug:
     scripts: Sequence[str] = ()
     deviations: Sequence[str] = ()
     fix: str = ""
+    on_nodes: str = ""
+    steps: Sequence[str] = ()
+    finding: str = ""
+    model_run: str = ""
+    unrepaired: str = ""
 
     @property
     def hole(self) -> Hole | None:
-        """The flaw of the protocol behind this bug; None if the bug breaks the specification."""
+        """The flaw of the protocol behind this bug; None if the model has no such hole."""
         return _HOLES.get(self.name)
 
 
@@ -53,6 +58,14 @@ def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
     repairs = tuple(dict.fromkeys(it for each in reachable_findings(hole) for it in each.repairs))
     fields = {"seen_as": hole.seen_as, "evidence": status_of(hole).evidence, **entry}
     return Bug(name, hole.title, repairs=repairs, **fields)
+
+
+def bug_shown_by(finding: str) -> Bug | None:
+    """Return the bug of Malachi that a finding shows, whether or not it belongs to a hole."""
+    hole = hole_of(finding)
+    return next(
+        (it for it in BUGS.values() if finding == it.finding or (hole and it.hole is hole)), None
+    )
 
 
 def source_of(place: str) -> tuple[str, str]:

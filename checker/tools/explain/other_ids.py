@@ -160,6 +160,8 @@ def describe_assumption(name: str) -> Facts:
     yield from clause_sentences([found.clause])
     yield "without it", found.without
     yield "clients see", found.clients_see
+    if found.in_malachi:
+        yield "in Malachi", found.in_malachi
     yield "it breaks", found.law or f"no invariant in the scope {found.scope}"
     yield "search it", f"malachi-model assumptions {found.name}"
 

@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+from dataclasses import replace
 
 import pytest
 from docutils import nodes
@@ -16,9 +17,21 @@ from malachi_model.checker.model.findings.bugs import BUGS, FIXED, reachable_fin
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
+from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.report import expectations
+from malachi_model.checker.report.bug_reports import bug_report
 from malachi_model.checker.report.expectations import RecordResults
-from malachi_model.checker.report.hole_overview import planned_repairs, table_lines
+from malachi_model.checker.report.hole_overview import (
+    LEGEND,
+    SUBJECTS,
+    bug_row,
+    facts_of,
+    model_commands,
+    plan_lines,
+    planned_repairs,
+    table_lines,
+)
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.site.evidence import findings_page
 from tests.support.schemas import validator
 from tests.support.shared_searches import shortest_run
@@ -46,8 +59,8 @@ def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed(
     assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
-    assert all(each.hole or each.scenarios or each.scripts for each in BUGS.values())
-    assert all(bool(each.repairs) != bool(each.fix) for each in BUGS.values())
+    assert all(it.hole or it.scenarios or it.scripts or it.steps for it in BUGS.values())
+    assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
 
 
 def test_every_place_is_a_function_in_a_file_at_a_commit():
@@ -67,10 +80,53 @@ def test_a_hole_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug
 def test_the_table_fits_one_screen_and_names_no_finding(golden):
     lines = "\n".join(table_lines()).splitlines()
 
-    assert len(lines) < 30
+    assert len(lines) <= 35
     assert max(map(len, lines)) <= 120
     assert not re.search(r"\bF\d", " ".join(lines))
     golden("findings", "\n".join(lines))
+
+
+def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
+    assert {it for it in BUGS if it in LEGEND} == {it.name for it in BUGS.values() if it.on_nodes}
+
+
+@pytest.mark.parametrize(
+    "bug", [it for it in BUGS.values() if it.unrepaired], ids=lambda it: it.name
+)
+def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
+    assert bug_row(bug)[-1] == "none"
+    assert bug.name in list(plan_lines())[-1]
+    assert facts_of(bug)["The repair"].startswith("No repair closes it.")
+    assert "No repair closes it." in bug_report(bug, None)
+    assert "Recommendation" not in bug_report(bug, None)
+
+
+def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does_not():
+    name = BUGS["short-set"].model_run.replace("run:", "run-repaired:")
+    full = name.replace("the brokers are b1;", "the brokers are b1 b2 b3;")
+
+    assert search(model_named(name)).trace.law.name in HIDING
+    assert search(model_named(full)).trace is None
+
+
+def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
+    assert run(["findings", "short-set"]) == 0
+    assert "This breaks a promise" in capsys.readouterr().out
+
+    harmless = replace(BUGS["short-set"], model_run="run:steps=1: f1 produces a0 at once")
+    monkeypatch.setitem(SUBJECTS, "short-set", harmless)
+
+    assert run(["findings", "short-set"]) == 1
+    assert "its run breaks no promise" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_the_blank_primary_shows_its_finding_and_names_the_assumptions_that_it_breaks(capsys):
+    assert run(["findings", "blank-primary"]) == 0
+    assert "comes back without its disk" in capsys.readouterr().out
+
+    assert run(["assumptions", "A3"]) == 0
+    assert "In Malachi: group commit" in capsys.readouterr().out
 
 
 def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
@@ -186,7 +242,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert ("machine version" in report) >= ("`fetch-topic`, in" in report)
     assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
-    codes = [0, 0] if bug.hole else [1] * len(bug.scripts)
+    codes = [0, 0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
     shown = capsys.readouterr().out
     assert all(each in shown for each in re.findall(r"(?m)^\d+\. .*", steps))
@@ -209,7 +265,8 @@ def test_the_report_on_the_worst_bug(capsys, golden):
         ("--issue expired-range stale-end", 2),
         ("--issue expired-range --format json", 2),
         ("--issue recreated-topic", 5),
-        ("--issue F35", 5),
+        ("--issue F35", 2),
+        ("--issue F38", 5),
         ("--plan expired-range", 2),
         ("--plan --issue", 2),
     ],
