@@ -122,6 +122,23 @@ def test_a_function_cites_clauses_that_speak_of_it() -> None:
     assert foreign == []
 
 
+def test_a_repair_and_the_clauses_that_it_replaces_name_each_other() -> None:
+    marked = {
+        (repair, clause.id)
+        for clause in clauses()
+        for repair in re.findall(r"Replaced by (REP-\d+): ", clause.why)
+    }
+    named = {
+        (clause.id, replaced)
+        for clause in clauses()
+        for listed in re.findall(r"(?m)^It replaces (.*)", clause.why)
+        for replaced in CITATION.findall(listed)
+    }
+
+    assert marked == named
+    assert ("REP-20", "HEA-10") in marked
+
+
 def test_every_function_of_the_frontend_is_covered() -> None:
     covered = {name for clause in clauses() for name in clause.functions}
 
