@@ -1,0 +1,12 @@
+"""The target protocol: four roles that know only their own state and their messages.
+
+Each role is a pure function, `step(state, event) -> (state, messages)`:
+
+- `store` keeps copies of segments on the disk of one broker.
+- `vnode` is one Raft group of the control plane. It lists the ranges and segments of its topics.
+- `frontend` serves clients, with the help of `producing`, `consuming` and `operating`.
+- `coordinator` fails over, heals, applies retention and sweeps.
+
+Read `values` and `messages` first, then `store` and `closing`: these four hold the argument that no
+acknowledged record is lost. `spec/target.md` says the same in prose.
+"""

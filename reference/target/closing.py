@@ -1,0 +1,60 @@
+"""Closing a head: fence its replicas, level their tails, and record the seal.
+
+A roll, a split, a deletion and a failover all close a head in this one way. Frontends and
+coordinators do it, any number of them at once.
+
+A head is sealed where a majority of its replicas is fenced at the same end. That is safe for two
+reasons. This majority shares a replica with the majority of each acknowledgement, and that replica
+confirmed the record before its fence: so the seal lies above the record. And all of this majority
+hold every record below the seal: so it can be read after a disk is lost.
+"""
+
+from dataclasses import dataclass
+
+from malachi_model.reference.target.messages import Fence, Fenced, Send, Sends, SendTail
+from malachi_model.reference.target.values import Disk, Segment
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+
+
+@dataclass(frozen=True, slots=True)
+class Closing:
+    """A head that a node is closing."""
+
+    segment: Segment
+    ends: Map[Disk, int] = Map()
+    """The highest end that each fenced replica has reported."""
+
+
+def fences(segment: Segment) -> Sends:
+    """Ask every replica of a head to fence its copy."""
+    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)
+
+
+def hear(closing: Closing, fenced: Fenced) -> Closing:
+    """Note a replica's end. Reports overtake each other, but a fenced copy only grows."""
+    end = max(fenced.end, closing.ends.get(fenced.disk, fenced.end))
+    return replace(closing, ends=closing.ends.set(fenced.disk, end))
+
+
+def is_agreed(closing: Closing, end: int) -> bool:
+    """Whether a majority is fenced at exactly this end, so that it may be the seal."""
+    agreeing = [disk for disk, reported in closing.ends.items() if reported == end]
+    return len(agreeing) >= closing.segment.majority
+
+
+def write_backs(closing: Closing) -> Sends:
+    """Once a majority is fenced, let each copy be filled from each longer one.
+
+    The longest alone would not do as the source: it may have died, or be cut off from the others.
+    """
+    segment = closing.segment
+    heard = [(disk, closing.ends[disk]) for disk in segment.replicas if disk in closing.ends]
+    if len(heard) < segment.majority:
+        return ()
+    return tuple(
+        Send(longer.broker, SendTail(segment, short_end, shorter.broker))
+        for longer, long_end in heard
+        for shorter, short_end in heard
+        if short_end < long_end
+    )

@@ -1,0 +1,261 @@
+"""The coordinator: failover, healing, retention and the sweep.
+
+At each tick it acts on the views and inventories that have arrived since the last tick, and asks
+for new ones. All of them may be old, and other coordinators may be at work. So it only proposes:
+the guards of vnodes and stores refuse what is out of date.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target import closing
+from malachi_model.reference.target.closing import Closing
+from malachi_model.reference.target.events import Delivery, Start, Tick
+from malachi_model.reference.target.messages import (
+    CopyReport,
+    Expire,
+    Fenced,
+    Inventory,
+    ListCopies,
+    ListTopics,
+    Moved,
+    MoveReplica,
+    RecordSeal,
+    Remove,
+    Routed,
+    Send,
+    Sends,
+    SendTail,
+    Status,
+    ToCoordinator,
+    View,
+)
+from malachi_model.reference.target.placement import best_move
+from malachi_model.reference.target.ring import routed
+from malachi_model.reference.target.values import Disk, Log, Ring, Segment, Settings, Topic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, TopicName
+
+
+@dataclass(frozen=True, slots=True)
+class Coordinator:
+    """The state of a coordinator."""
+
+    DURABLE: ClassVar[tuple[str, ...]] = ()
+
+    settings: Settings = field(hash=False, repr=False)
+    joined: Ring = frozenset()
+    """The vnodes that it has heard of, beside those of the first ring."""
+    views: Map[TopicName, Topic] = Map()
+    inventories: Map[Broker, Inventory] = Map()
+    closings: Map[SegmentId, Closing] = Map()
+
+    @property
+    def ring(self) -> Ring:
+        """All vnodes that it knows."""
+        return self.settings.first_ring | self.joined
+
+
+Stepped = tuple[Coordinator, Sends]
+
+
+def step(coordinator: Coordinator, event: Delivery[ToCoordinator] | Tick | Start) -> Stepped:
+    """Return the coordinator after an event, and the messages that it sends."""
+    match event:
+        case Delivery(_, message):
+            return _receive(coordinator, message)
+        case Tick():
+            return tick(coordinator, event)
+        case Start():
+            return coordinator, ()
+
+
+def _receive(coordinator: Coordinator, message: ToCoordinator) -> Stepped:
+    match message:
+        case View(_, topic):
+            return replace(coordinator, views=coordinator.views.set(topic.name, topic)), ()
+        case Inventory(disk):
+            inventories = coordinator.inventories.set(disk.broker, message)
+            return replace(coordinator, inventories=inventories), ()
+        case Moved(_, ring):
+            return replace(coordinator, joined=coordinator.joined | ring), ()
+        case Fenced():
+            return hear_fence(coordinator, message)
+
+
+def tick(coordinator: Coordinator, event: Tick) -> Stepped:
+    """Act on what has been reported since the last tick, forget it, and ask again."""
+    sends: list[Send] = []
+    closings: dict[SegmentId, Closing] = {}
+    for name in sorted(coordinator.views):
+        topic = coordinator.views[name]
+        for range_id in sorted(topic.logs):
+            head = topic.logs[range_id].head
+            if head is not None and must_close(coordinator, topic, head, event):
+                closings[head.id] = Closing(head)
+                sends += closing.fences(head)
+            sends += _tend_sealed(coordinator, topic, range_id, event)
+    sends += sweep(coordinator)
+
+    settings, ring = coordinator.settings, coordinator.ring
+    sends += [Send(vnode, ListTopics(ring)) for vnode in sorted(ring)]
+    sends += [Send(disk.broker, ListCopies()) for disk in settings.first_disks]
+    return Coordinator(settings, coordinator.joined, closings=Map(closings)), tuple(sends)
+
+
+def _tend_sealed(
+    coordinator: Coordinator, topic: Topic, range_id: RangeId, event: Tick
+) -> Iterator[Send]:
+    """Let a range's oldest segments expire, and heal the other sealed ones."""
+    log = topic.logs[range_id]
+    sealed = [segment for segment in log.segments if segment.seal is not None]
+    if range_id in topic.metadata.ranges:
+        count = count_expired(log, coordinator.settings.policy_of(topic).retention, event.now)
+    else:
+        count = len(sealed)  # its topic is deleted
+    if count > 0:
+        yield _to_vnode(coordinator, Expire(sealed[count - 1].id))
+    for segment in sealed[count:]:
+        yield from heal(coordinator, topic, segment, event.suspects)
+
+
+# Heads.
+
+
+def must_close(coordinator: Coordinator, topic: Topic, head: Segment, event: Tick) -> bool:
+    """Whether a head has to be closed. That is always safe, so a false suspicion does no harm."""
+    settings = coordinator.settings
+    if not topic.is_active(head.id.range_id):
+        # The frontend that retired the range may have died before it closed the head.
+        return True
+    max_age = settings.segment_max_age_ms
+    if max_age is not None and event.now - head.opened_at >= max_age:
+        return True
+    if head.primary.broker in event.suspects:
+        return True
+    for disk in head.replicas:
+        report = _report(coordinator, disk, head)
+        if report is not None and report.status is not Status.OPEN:
+            # The copy is damaged, or a restart or an unfinished closing has fenced it. It confirms
+            # nothing more, so the head would not survive the next fault.
+            return True
+        if report is not None and report.size >= settings.segment_max_bytes:
+            return True
+    # The replicas of a head never change: a majority of the old set and one of the new set might
+    # share no disk. So a head that needs a move is sealed first.
+    return _wanted_move(coordinator, topic, head, event.suspects) is not None
+
+
+def hear_fence(coordinator: Coordinator, fenced: Fenced) -> Stepped:
+    """Note a replica's end, and record the seal once a majority agrees on it."""
+    before = coordinator.closings.get(fenced.segment_id)
+    if before is None:
+        return coordinator, ()
+    heard = closing.hear(before, fenced)
+    if not closing.is_agreed(heard, fenced.end):
+        closings = coordinator.closings.set(fenced.segment_id, heard)
+        return replace(coordinator, closings=closings), closing.write_backs(heard)
+    seal = RecordSeal(None, fenced.segment_id, fenced.end, fenced.size)
+    closings = coordinator.closings.delete(fenced.segment_id)
+    return replace(coordinator, closings=closings), (_to_vnode(coordinator, seal),)
+
+
+# Sealed segments.
+
+
+def heal(
+    coordinator: Coordinator, topic: Topic, segment: Segment, suspects: frozenset[Broker]
+) -> Iterator[Send]:
+    """Fill the listed copies that are short or damaged, and take the next step of a move."""
+    reports = {
+        disk: report
+        for disk in segment.replicas
+        if (report := _report(coordinator, disk, segment)) is not None
+    }
+    sources = [disk for disk, report in reports.items() if _is_whole(report, segment)]
+    wanting = {disk: report for disk, report in reports.items() if disk not in sources}
+
+    move = _wanted_move(coordinator, topic, segment, suspects)
+    if move is not None:
+        old, new = move
+        report = _report(coordinator, new, segment)
+        assert report is not None
+        # A whole copy is not enough. If it is left over from an earlier move, an order to remove
+        # it may be under way.
+        if _is_whole(report, segment) and report.move > segment.moves:
+            yield _to_vnode(coordinator, MoveReplica(segment.id, segment.moves, old, new))
+        else:
+            wanting[new] = report
+
+    # Each source is asked, because any one of them may be cut off from the broker that needs it.
+    for disk, report in wanting.items():
+        for source in sources:
+            yield Send(source.broker, SendTail(segment, report.end, disk.broker))
+
+
+def count_expired(log: Log, limits: RetentionPolicy, now: int) -> int:
+    """Count the oldest sealed segments of a range that are over a limit of retention."""
+    seals = [segment.seal for segment in log.segments if segment.seal is not None]
+    kept_bytes = sum(seal.size for seal in seals)
+    for count, seal in enumerate(seals):
+        is_old = limits.max_age_ms is not None and now - seal.sealed_at > limits.max_age_ms
+        is_too_much = limits.max_bytes is not None and kept_bytes > limits.max_bytes
+        if not is_old and not is_too_much:
+            return count
+        kept_bytes -= seal.size
+    return len(seals)
+
+
+def sweep(coordinator: Coordinator) -> Iterator[Send]:
+    """Order stores to delete the copies that a view shows to be expired or moved away."""
+    for broker in sorted(coordinator.inventories):
+        inventory = coordinator.inventories[broker]
+        for segment_id in sorted(inventory.copies):
+            # A copy is never deleted for lack of news. Its vnode may be silent, its topic may be
+            # on the way to another vnode, and its segment may be newer than the view.
+            topic = coordinator.views.get(segment_id.range_id.topic)
+            if topic is None:
+                continue
+            segment = topic.segment(segment_id)
+            if topic.has_expired(segment_id):
+                yield Send(broker, Remove(segment_id, None))
+            elif segment is not None and inventory.disk not in segment.replicas:
+                yield Send(broker, Remove(segment_id, segment.moves))
+
+
+# What the inventories say.
+
+
+def _report(coordinator: Coordinator, disk: Disk, segment: Segment) -> CopyReport | None:
+    """Return what a disk has of a segment, or None if that disk has not reported."""
+    inventory = coordinator.inventories.get(disk.broker)
+    if inventory is None or inventory.disk != disk:
+        return None
+    return inventory.copies.get(segment.id, CopyReport(Status.OPEN, segment.start, 0, 0))
+
+
+def _is_whole(report: CopyReport, segment: Segment) -> bool:
+    assert segment.seal is not None
+    return report.status is not Status.DAMAGED and report.end >= segment.seal.end
+
+
+def _wanted_move(
+    coordinator: Coordinator, topic: Topic, segment: Segment, suspects: frozenset[Broker]
+) -> tuple[Disk, Disk] | None:
+    """Return the best move. A disk is gone if its broker is suspected, or has reported another."""
+    inventories = coordinator.inventories
+    live = [each.disk for each in inventories.values() if each.disk.broker not in suspects]
+    gone = [
+        disk
+        for disk in segment.replicas
+        if disk.broker in suspects or (disk.broker in inventories and disk not in live)
+    ]
+    settings = coordinator.settings
+    return best_move(settings, settings.policy_of(topic), segment, gone, live)
+
+
+def _to_vnode(coordinator: Coordinator, message: Routed) -> Send:
+    return routed(coordinator.settings, coordinator.ring, message)

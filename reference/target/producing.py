@@ -1,0 +1,78 @@
+"""A produce at a frontend: get a batch into exactly one segment.
+
+The batch goes to one head at a time. It goes to the next only when a store has said that it is
+`Absent` from the last. If the primary cannot say, the frontend closes the head and asks a replica.
+"""
+
+from malachi_model.reference.target.jobs import Job, Wait, close, turn_to
+from malachi_model.reference.target.messages import (
+    Absent,
+    Append,
+    Fetch,
+    Locate,
+    OpenSegment,
+    Produce,
+    Result,
+    Send,
+    Stored,
+    Unavailable,
+)
+from malachi_model.reference.target.values import Segment, Topic
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Offset, Placement
+
+
+def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
+    """Ask the vnode for a head, or for news of the segment that may have the batch."""
+    if job.segment is not None:
+        return Wait(job, to_vnode=Fetch(job.request, produce.topic))
+    key = produce.records[0].key
+    return Wait(job, to_vnode=OpenSegment(job.request, produce.topic, key, suspects))
+
+
+def proceed(job: Job, produce: Produce, view: Topic, suspects: frozenset[Broker]) -> Wait | Result:
+    """Take the next step with a view, which may be old: a fenced head acknowledges nothing."""
+    if job.segment is not None:
+        return _follow_up(job, produce, job.segment, view)
+    range_id = view.range_for(produce.records[0].key)
+    head = None if range_id is None else view.head_before(range_id)
+    if head is None:
+        # Only the vnode refuses a produce. This view may be older than the topic.
+        return ask(job, produce, suspects)
+    if head.id.range_id != range_id or head.id == job.given_up:
+        return close(job, head)
+    return _append(job, produce, head)
+
+
+def _follow_up(job: Job, produce: Produce, sent_to: Segment, view: Topic) -> Wait | Result:
+    """Find out what became of the batch in the segment that it was sent to."""
+    if view.has_expired(sent_to.id):
+        # Consumers may have got the batch from that segment, so it must not be sent again.
+        return Unavailable()
+    segment = view.segment(sent_to.id)
+    if segment is None:
+        # This view was overtaken by the one that showed the segment.
+        return Wait(job)
+    if segment.seal is not None:
+        locate = Locate(job.request, segment)
+        asked = tuple(Send(disk.broker, locate) for disk in segment.replicas)
+        return Wait(turn_to(job, segment), asked)
+    if segment.id == job.given_up:
+        return close(job, segment)
+    return _append(job, produce, segment)
+
+
+def _append(job: Job, produce: Produce, head: Segment) -> Wait:
+    append = Append(job.request, head, produce.records)
+    return Wait(turn_to(job, head), (Send(head.primary.broker, append),))
+
+
+def acknowledge(produce: Produce, stored: Stored) -> Placement:
+    """Return the offsets of a batch that a majority has stored."""
+    last = stored.offset + len(produce.records) - 1
+    return Placement(stored.segment_id.range_id, Offset(stored.offset), Offset(last))
+
+
+def leave_segment(job: Job, produce: Produce, absent: Absent, suspects: frozenset[Broker]) -> Wait:
+    """Look for another head, now that the batch is known not to be in this segment."""
+    return ask(replace(job, segment=None, given_up=absent.segment_id), produce, suspects)

@@ -1,0 +1,401 @@
+"""The store: the copies of segments on one broker's disk.
+
+Only a segment's primary assigns offsets, and it stores each record before anybody else sees it.
+So every copy of a segment is a prefix of one sequence, and copies can differ only in length.
+"""
+
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.messages import (
+    Absent,
+    Append,
+    CheckDisk,
+    Closed,
+    CopyReport,
+    Fence,
+    Fenced,
+    Formatted,
+    Holds,
+    Inventory,
+    ListCopies,
+    Locate,
+    Read,
+    Remove,
+    Replicate,
+    Send,
+    Sends,
+    SendTail,
+    Served,
+    Status,
+    Stored,
+    Tail,
+    ToStore,
+)
+from malachi_model.reference.target.values import Address, Disk, Segment, Settings, Span
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+BLANK = -1
+"""The id of a disk that is not formatted yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """What a disk has of one segment."""
+
+    span: Span
+    size: int = 0
+    status: Status = Status.OPEN
+    move: int = 0
+    """The latest move of the segment for which healing has made or confirmed this copy."""
+
+    @property
+    def is_sound(self) -> bool:
+        """Whether the copy still has every record that it has ever confirmed."""
+        return self.status in (Status.OPEN, Status.FENCED)
+
+
+@dataclass(frozen=True, slots=True)
+class Waiter:
+    """An answer that a primary holds back until a majority has the records below `end`."""
+
+    frontend: Address
+    answer: Stored | Absent
+    end: int
+
+
+@dataclass(frozen=True, slots=True)
+class Lead:
+    """What a primary knows about the replication of an open copy."""
+
+    held: Map[Disk, int] = Map()
+    """The highest end that each follower has confirmed."""
+    waiters: tuple[Waiter, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Store:
+    """The state of a store."""
+
+    DURABLE: ClassVar[tuple[str, ...]] = ("disk", "copies")
+
+    settings: Settings = field(hash=False, repr=False)
+    disk: Disk
+    copies: Map[SegmentId, Copy] = Map()
+    leads: Map[SegmentId, Lead] = Map()
+
+
+Stepped = tuple[Store, Sends]
+
+
+def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Stepped:
+    """Return the store after an event, and the messages that it sends."""
+    match event:
+        case Delivery(sender, message):
+            return _receive(store, sender, message)
+        case Tick():
+            # A store repeats nothing by itself: whoever waits for it asks again.
+            return store, ()
+        case Start(fresh_id):
+            return start(store, fresh_id), ()
+        case Damage(segment_id):
+            return _discard(store, segment_id, Status.DAMAGED)
+
+
+def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noqa: C901, PLR0911, PLR0912 - one case for each message
+    match message:
+        case Append():
+            return append(store, sender, message)
+        case Replicate():
+            return replicate(store, message)
+        case Holds():
+            return count_follower(store, message)
+        case Fence(segment):
+            return fence(store, sender, segment)
+        case SendTail():
+            return store, send_tail(store, sender, message)
+        case Tail(segment) if segment.seal is None:
+            return write_back(store, message)
+        case Tail():
+            return heal(store, message)
+        case Read():
+            return store, read(store, sender, message)
+        case Locate():
+            return store, locate(store, sender, message)
+        case ListCopies():
+            return store, (Send(sender, inventory(store)),)
+        case Remove():
+            return remove(store, message)
+        case CheckDisk(listed):
+            if listed == store.disk:
+                return store, ()
+            return store, (Send(sender, Formatted(listed, store.disk)),)
+
+
+def start(store: Store, fresh_id: int) -> Store:
+    """Format a blank disk, and fence every open copy."""
+    if store.disk.id == BLANK:
+        # Under its old id, a blank store would answer a fence with an empty copy, and a segment
+        # could be sealed below a record that the lost disk had helped to acknowledge.
+        return replace(store, disk=Disk(store.disk.broker, fresh_id))
+    # A primary has forgotten what its followers confirmed. If it went on, it would tell a consumer
+    # that there is nothing to read where records are acknowledged.
+    fenced = {
+        segment_id: replace(copy, status=Status.FENCED)
+        for segment_id, copy in store.copies.items()
+        if copy.status is Status.OPEN
+    }
+    return replace(store, copies=store.copies.update(fenced))
+
+
+# Writing.
+
+
+def append(store: Store, frontend: Address, message: Append) -> Stepped:
+    """As the primary, store a batch once, and answer when a majority has it."""
+    request, segment = message.request, message.segment
+    copy = _copy_of(store, segment)
+    if segment.primary != store.disk or not copy.is_sound:
+        # The records that are gone may have included this batch, so `Absent` could be a lie.
+        return store, (Send(frontend, Closed(request, segment.id)),)
+
+    # The batch is looked up before anything is refused. A repeated `Append` could otherwise be
+    # told `Absent`, and the frontend would store the batch again in the next segment.
+    offset = copy.span.offset_of(request)
+    if copy.status is Status.FENCED:
+        refusal = Absent if offset is None else Closed
+        return store, (Send(frontend, refusal(request, segment.id)),)
+
+    count = len(message.records)
+    if offset is not None:
+        waiter = Waiter(frontend, Stored(request, segment.id, offset), offset + count)
+    elif copy.size >= store.settings.segment_max_bytes:
+        # The frontend will close the full segment. The refusal waits for the batches before it,
+        # or those fences could overtake them again and again, and no producer would get on.
+        waiter = Waiter(frontend, Absent(request, segment.id), copy.span.end)
+    else:
+        offset = copy.span.end
+        copy = _extended(copy, Span(offset, message.records, (request,) * count))
+        waiter = Waiter(frontend, Stored(request, segment.id, offset), offset + count)
+
+    lead = store.leads.get(segment.id, Lead())
+    if waiter not in lead.waiters:
+        lead = replace(lead, waiters=(*lead.waiters, waiter))
+    store, answers = _answer_waiters(_with_copy(store, segment.id, copy), segment, lead)
+    return store, _unconfirmed_tails(segment, copy, lead) + answers
+
+
+def _unconfirmed_tails(segment: Segment, copy: Copy, lead: Lead) -> Sends:
+    """Send each follower all that it has not confirmed, so that a lost message leaves no gap."""
+    sends = []
+    for follower in segment.replicas[1:]:
+        held = lead.held.get(follower, segment.start)
+        if held < copy.span.end:
+            tail = copy.span.between(held, copy.span.end)
+            sends.append(Send(follower.broker, Replicate(segment, tail)))
+    return tuple(sends)
+
+
+def replicate(store: Store, message: Replicate) -> Stepped:
+    """As a follower, store the primary's records, and confirm them."""
+    segment = message.segment
+    copy = _copy_of(store, segment)
+    if store.disk not in segment.replicas:
+        # This disk replaced the listed one. No fence will ask it, so it must not help to form a
+        # majority.
+        return store, ()
+    if copy.status is not Status.OPEN:
+        # The end of a fenced copy may already be the segment's seal. A record that it confirmed
+        # now would be acknowledged above that seal.
+        return store, ()
+    copy = _extended(copy, message.span)
+    holds = Holds(segment, store.disk, copy.span.end)
+    return _with_copy(store, segment.id, copy), (Send(segment.primary.broker, holds),)
+
+
+def count_follower(store: Store, message: Holds) -> Stepped:
+    """As the primary, note what a follower has, and acknowledge what a majority now has."""
+    segment = message.segment
+    lead = store.leads.get(segment.id)
+    if lead is None:
+        # The copy was fenced or lost while the confirmation was under way.
+        return store, ()
+    # Confirmations overtake each other. If an end fell, a read could miss an acknowledged record.
+    end = max(message.end, lead.held.get(message.disk, segment.start))
+    return _answer_waiters(store, segment, replace(lead, held=lead.held.set(message.disk, end)))
+
+
+def _answer_waiters(store: Store, segment: Segment, lead: Lead) -> Stepped:
+    committed = committed_end(segment, _copy_of(store, segment), lead)
+    due = [waiter for waiter in lead.waiters if waiter.end <= committed]
+    waiting = tuple(waiter for waiter in lead.waiters if waiter.end > committed)
+    leads = store.leads.set(segment.id, replace(lead, waiters=waiting))
+    return replace(store, leads=leads), tuple(Send(each.frontend, each.answer) for each in due)
+
+
+def committed_end(segment: Segment, copy: Copy, lead: Lead) -> int:
+    """Return the offset below which the primary knows each record to be on a majority."""
+    followers = [lead.held.get(disk, segment.start) for disk in segment.replicas[1:]]
+    return sorted([copy.span.end, *followers], reverse=True)[segment.majority - 1]
+
+
+# Closing and healing.
+
+
+def fence(store: Store, asker: Address, segment: Segment) -> Stepped:
+    """Stop confirming records of a head, and say where the copy ends."""
+    copy = _copy_of(store, segment)
+    if store.disk not in segment.replicas or not copy.is_sound:
+        # It cannot know what it has confirmed. Its short end could seal acknowledged records out.
+        return store, ()
+    store, dismissed = _close(store, segment.id, replace(copy, status=Status.FENCED))
+    fenced = Fenced(segment.id, store.disk, copy.span.end, copy.size)
+    return store, (Send(asker, fenced), *dismissed)
+
+
+def send_tail(store: Store, asker: Address, message: SendTail) -> Sends:
+    """Send another broker the records that its copy lacks."""
+    segment = message.segment
+    copy = _copy_of(store, segment)
+    end = copy.span.end if segment.seal is None else segment.seal.end
+    if not copy.is_sound or copy.span.end < end:
+        # The copy was lost after the asker had seen it. The receiver would take what is left of it
+        # for the whole segment.
+        return ()
+    return (Send(message.to, Tail(segment, copy.span.between(message.start, end), asker)),)
+
+
+def write_back(store: Store, message: Tail) -> Stepped:
+    """Add the tail of a head to a fenced copy, and report its new end."""
+    segment = message.segment
+    copy = _copy_of(store, segment)
+    if copy.status is not Status.FENCED:
+        # The copy was lost after it had answered the fence. The tail need not have all that the
+        # copy once confirmed, so it must not get its vote back.
+        return store, ()
+    if copy.span.end < message.span.start:
+        # It was lost, and healing has made it again, up to a lower seal that another node recorded.
+        return store, ()
+    store = _with_copy(store, segment.id, _extended(copy, message.span))
+    return fence(store, message.asker, segment)
+
+
+def heal(store: Store, message: Tail) -> Stepped:
+    """Make a whole copy of a sealed segment, also in the place of a damaged or removed one."""
+    segment = message.segment
+    copy = _copy_of(store, segment)
+    if copy.span.end < message.span.start:
+        # The copy was lost or removed after the coordinator had seen how long it was.
+        return store, ()
+    # The number keeps the sweep away until the vnode has decided the move: see `remove`. It never
+    # falls, because a late tail of an earlier move would expose the copy again.
+    move = max(copy.move, segment.moves + 1)
+    whole = replace(_extended(copy, message.span), status=Status.FENCED, move=move)
+    return _close(store, segment.id, whole)
+
+
+def inventory(store: Store) -> Inventory:
+    """List the copies on the disk."""
+    reports = {
+        segment_id: CopyReport(copy.status, copy.span.end, copy.size, copy.move)
+        for segment_id, copy in store.copies.items()
+        if copy.status is not Status.REMOVED
+    }
+    return Inventory(store.disk, Map(reports))
+
+
+def remove(store: Store, message: Remove) -> Stepped:
+    """Delete a copy, unless healing has made it for a move that the sender had not seen."""
+    copy = store.copies.get(message.segment_id)
+    if copy is not None and message.moves is not None and copy.move > message.moves:
+        # The order is older than the copy. The vnode may list this disk by now, or soon.
+        return store, ()
+    return _discard(store, message.segment_id, Status.REMOVED)
+
+
+def _discard(store: Store, segment_id: SegmentId, status: Status) -> Stepped:
+    """Drop a copy's records, but remember that there was a copy.
+
+    A store that forgot it would take a late batch as the first of a new copy, and could confirm it
+    although it had been fenced.
+    """
+    copy = store.copies.get(segment_id)
+    if copy is None:
+        return store, ()
+    return _close(store, segment_id, Copy(Span(copy.span.start), 0, status, copy.move))
+
+
+def _close(store: Store, segment_id: SegmentId, copy: Copy) -> Stepped:
+    """Write a copy that is no longer open. A primary tells the frontends that wait for it."""
+    store = _with_copy(store, segment_id, copy)
+    lead = store.leads.get(segment_id)
+    if lead is None:
+        return store, ()
+    dismissed = tuple(
+        Send(waiter.frontend, Closed(waiter.answer.request, segment_id)) for waiter in lead.waiters
+    )
+    return replace(store, leads=store.leads.delete(segment_id)), dismissed
+
+
+# Reading.
+
+
+def read(store: Store, frontend: Address, message: Read) -> Sends:
+    """Serve records that can no longer be sealed out of the segment."""
+    request, segment = message.request, message.segment
+    copy = _copy_of(store, segment)
+    if segment.seal is not None:
+        # A copy can be longer than the seal, with records that are not part of the log.
+        limit = min(copy.span.end, segment.seal.end)
+        if limit <= message.start:
+            # The copy is short or gone. Another replica will answer.
+            return ()
+    elif segment.primary == store.disk and copy.status is Status.OPEN:
+        # A record that only a minority has may still be left out by a failover.
+        limit = committed_end(segment, copy, store.leads.get(segment.id, Lead()))
+    else:
+        # It no longer knows what is acknowledged, so an empty answer could hide records.
+        return (Send(frontend, Closed(request, segment.id)),)
+    span = copy.span.between(message.start, min(limit, message.start + message.max_records))
+    return (Send(frontend, Served(request, segment.id, span)),)
+
+
+def locate(store: Store, frontend: Address, message: Locate) -> Sends:
+    """Say whether a batch is part of a sealed segment."""
+    request, segment = message.request, message.segment
+    assert segment.seal is not None
+    copy = _copy_of(store, segment)
+    if copy.span.end < segment.seal.end:
+        # The batch may be among the records that this copy lacks.
+        return ()
+    offset = copy.span.offset_of(request)
+    if offset is None or offset >= segment.seal.end:
+        return (Send(frontend, Absent(request, segment.id)),)
+    return (Send(frontend, Stored(request, segment.id, offset)),)
+
+
+# Copies.
+
+
+def _copy_of(store: Store, segment: Segment) -> Copy:
+    """Return the copy of a segment. A disk that has never had one has an empty, open copy."""
+    copy = store.copies.get(segment.id)
+    return Copy(Span(segment.start)) if copy is None else copy
+
+
+def _extended(copy: Copy, span: Span) -> Copy:
+    """Return a copy with those records of a span that it lacks. The span must leave no gap."""
+    new = span.between(copy.span.end, span.end)
+    return replace(copy, span=copy.span.followed_by(new), size=copy.size + new.size)
+
+
+def _with_copy(store: Store, segment_id: SegmentId, copy: Copy) -> Store:
+    return replace(store, copies=store.copies.set(segment_id, copy))
+
+
+def blank(settings: Settings, broker: Broker) -> Store:
+    """Return the store of a broker whose disk was replaced, before it starts."""
+    return Store(settings, Disk(broker, BLANK))
