@@ -1,0 +1,104 @@
+"""What can happen in a network. A run is a list of these actions."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.reference.target.messages import Message, Operation
+from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+
+class MessageId(NamedTuple):
+    """Names a message in flight, as in: the second `Append` that f1 has sent to b1."""
+
+    sender: Address
+    to: Address
+    kind: str
+    number: int
+
+
+class Envelope(NamedTuple):
+    """A message in flight."""
+
+    id: MessageId
+    message: Message
+
+
+@dataclass(frozen=True, slots=True)
+class Ask:
+    """A client sends a request to a frontend."""
+
+    request: RequestId
+    frontend: Address
+    operation: Operation
+
+
+@dataclass(frozen=True, slots=True)
+class Deliver:
+    """A message arrives. A stopped node does not get it."""
+
+    id: MessageId
+    is_repeated: bool = False
+    """Whether a duplicate stays in flight."""
+
+
+@dataclass(frozen=True, slots=True)
+class Drop:
+    """A message is lost."""
+
+    id: MessageId
+
+
+@dataclass(frozen=True, slots=True)
+class Fire:
+    """A node's timer fires, and its failure detector suspects these brokers."""
+
+    node: Address
+    suspects: frozenset[Broker] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """A node crashes. It keeps what is durable."""
+
+    node: Address
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """A node starts again. One that is running crashes first."""
+
+    node: Address
+
+
+@dataclass(frozen=True, slots=True)
+class LoseDisk:
+    """A broker loses its disk, and starts again with a blank one."""
+
+    broker: Broker
+
+
+@dataclass(frozen=True, slots=True)
+class DamageCopy:
+    """A running store loses the records and the fence of one copy, and is told so."""
+
+    broker: Broker
+    segment_id: SegmentId
+
+
+@dataclass(frozen=True, slots=True)
+class Elapse:
+    """Time passes."""
+
+    ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class SetClock:
+    """A node's clock is ahead of the true time by so much from now on, or behind it."""
+
+    node: Address
+    skew_ms: int
+
+
+Action = Ask | Deliver | Drop | Fire | Stop | Restart | LoseDisk | DamageCopy | Elapse | SetClock

@@ -1,0 +1,294 @@
+"""The invariants of one answer, at the moment at which its frontend sends it.
+
+Each function returns the harm in words, or None if its invariant holds. `Unavailable` claims
+nothing, so it breaks none of them: `service` says when it is not allowed.
+"""
+
+from itertools import pairwise
+
+from malachi_model.checker.model.network.listing_invariants import count_in_log, is_applied
+from malachi_model.checker.model.network.truth import (
+    Call,
+    Listing,
+    Truth,
+    as_cursor,
+    name_of,
+    range_name,
+    request_name,
+)
+from malachi_model.reference import controlplane
+from malachi_model.reference.hashing import position_of
+from malachi_model.reference.target.messages import (
+    AddVnode,
+    Commit,
+    Committed,
+    Consume,
+    Describe,
+    GetCommitted,
+    Operation,
+    Produce,
+    Ranges,
+    Roll,
+    TopicCommand,
+    Unavailable,
+)
+from malachi_model.reference.target.values import Log
+from malachi_model.spec.replies import (
+    Created,
+    InsufficientDomains,
+    InvalidArgument,
+    NoSuchRange,
+    NoSuchTopic,
+    NoVnode,
+    Ok,
+    RangeSealed,
+    Refusal,
+)
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Offset, Page, Placement, Range, RangeId, Record, State
+
+
+def a_producer_is_told_where_its_records_are(truth: Truth, call: Call) -> str | None:
+    """An acknowledged batch is where its producer is told, in the range of its key."""
+    produce, placed = call.operation, call.result
+    if not isinstance(produce, Produce) or not isinstance(placed, Placement):
+        return None
+    name, where = request_name(call.request), range_name(placed.range_id)
+    block = truth.block(placed.range_id)
+    if placed.range_id.topic != produce.topic or block is None:
+        return f"{name} is acknowledged in {where}, which is no range of its topic"
+    if not all(_is_in(block, record) for record in produce.records):
+        return f"{name} is acknowledged in {where}, which does not own its key"
+    found = _stored(truth, placed.range_id, placed.first, placed.last + 1)
+    if [(record, request) for _, record, request in found] != [
+        (record, call.request) for record in produce.records
+    ]:
+        return f"{name} is acknowledged at offset {placed.first} of {where}, where the log lacks it"
+    if count_in_log(truth, produce.topic, call.request) != len(produce.records):
+        return f"{name} is in the log more than once"
+    return None
+
+
+def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
+    """A page has each record of its keys that its cursor passes, in order, or a skip for it."""
+    consume, page = call.operation, call.result
+    if not isinstance(consume, Consume) or not isinstance(page, Page):
+        return None
+    block = truth.block(consume.range_id)
+    if block is None:
+        return f"{range_name(consume.range_id)} is served, and has never existed"
+    if as_cursor(page.cursor) < as_cursor(consume.cursor):
+        return "the cursor goes back"
+    expected: list[Record] = []
+    skips = list(page.skips)
+    for source, start, end in truth.passed(consume, page):
+        at = start
+        while True:
+            skip = skips.pop(0) if skips and skips[0].source_range_id == source else None
+            until = end if skip is None else skip.from_offset
+            found = _stored(truth, source, at, until)
+            if until > end or len(found) != until - at:
+                return f"the cursor passes offsets of {range_name(source)} that the log lacks"
+            expected += [replace(each, offset=o) for o, each, _ in found if _is_in(block, each)]
+            if skip is None:
+                break
+            at = until + (skip.offsets or 0)
+    if skips or page.records != tuple(expected):
+        got, wanted = ([each.offset for each in records] for records in (page.records, expected))
+        return f"a page has the offsets {got}, and its cursor passes the records at {wanted}"
+    return None
+
+
+def no_cursor_leaves_a_range_that_takes_records(truth: Truth, call: Call) -> str | None:
+    """A cursor leaves an ancestor only after its last seal, and never leaves the range itself."""
+    consume, page = call.operation, call.result
+    if not isinstance(consume, Consume) or not isinstance(page, Page):
+        return None
+    sources = truth.sources(consume.range_id)
+    for source in sources[as_cursor(consume.cursor).source : as_cursor(page.cursor).source]:
+        if source == consume.range_id or truth.log(source).head is not None:
+            return f"a cursor leaves {range_name(source)}, which can still take records"
+    return None
+
+
+def no_loss_is_told_that_did_not_happen(truth: Truth, call: Call) -> str | None:
+    """A skip names only offsets that have expired."""
+    for skip in call.result.skips if isinstance(call.result, Page) else ():
+        count = skip.offsets or 0
+        if count < 1 or skip.from_offset + count > truth.log(skip.source_range_id).start:
+            return f"a skip names offsets of {range_name(skip.source_range_id)} that are listed"
+    return None
+
+
+def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) -> str | None:
+    """A page is empty only at the end of all that was acknowledged, served or sealed before."""
+    consume, page = call.operation, call.result
+    if not isinstance(consume, Consume) or not isinstance(page, Page) or page.records:
+        return None
+    cursor, logs = as_cursor(page.cursor), truth.during(call)[0].topic.logs
+    for index, source in enumerate(truth.sources(consume.range_id)):
+        end = max(call.promised.get(source, 0), logs.get(source, Log()).edge)
+        if end > 0 and cursor < (index, end):
+            return f"a consumer is told that it has caught up, below {end} in {range_name(source)}"
+    return None
+
+
+def no_consumer_gets_more_than_it_asked_for(_truth: Truth, call: Call) -> str | None:
+    """A page has at most as many records as were asked for."""
+    consume, page = call.operation, call.result
+    if isinstance(consume, Consume) and isinstance(page, Page):
+        is_too_long = len(page.records) > consume.max_records
+        return f"a page has {len(page.records)} records" if is_too_long else None
+    return None
+
+
+def a_wrong_request_is_refused(truth: Truth, call: Call) -> str | None:
+    """A request is refused for its arguments if they are wrong, and only then."""
+    is_refused = isinstance(call.result, InvalidArgument | NoVnode)
+    if isinstance(call.result, Unavailable) or is_refused == _is_wrong(truth, call.operation):
+        return None
+    return f"{request_name(call.request)} is answered with {call.result}"
+
+
+def _is_wrong(truth: Truth, operation: Operation) -> bool:
+    match operation:
+        case Produce(_, records):
+            return not records or any(each.key != records[0].key for each in records)
+        case Consume(_, cursor, max_records):
+            return max_records < 1 or any(number < 0 for number in as_cursor(cursor))
+        case Commit(_, _, cursor):
+            return any(number < 0 for number in cursor)
+        case AddVnode(name):
+            return name not in truth.settings.tokens
+        case _:
+            return False
+
+
+def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | None:
+    """What a client is told of topics, ranges and positions was so at some time in its request."""
+    if isinstance(call.result, Unavailable) or _is_wrong(truth, call.operation):
+        return None
+    if isinstance(call.operation, AddVnode):
+        is_true = call.result == Ok() and call.operation.vnode in truth.joined
+    elif isinstance(call.operation, TopicCommand) and not isinstance(call.result, Refusal):
+        is_true = _has_succeeded(truth, call)
+    else:
+        is_true = any(_explains(truth, listing, call) for listing in truth.during(call))
+    if is_true:
+        return None
+    return f"{request_name(call.request)} is answered with {call.result}, which was never so"
+
+
+def _explains(truth: Truth, listing: Listing, call: Call) -> bool:  # noqa: C901, PLR0911 - one case for each operation
+    """Whether a call would get its result in this state of the control plane."""
+    topic, result = listing.topic, call.result
+    match call.operation:
+        case Produce():
+            listed = topic.metadata.topics.get(topic.name)
+            if listed is None or listed.state is State.SEALED:
+                # A batch that a retired head still took counts as stored before the command.
+                refusal = NoSuchTopic() if listed is None else RangeSealed()
+                return result == refusal or isinstance(result, Placement)
+            if isinstance(result, InsufficientDomains):
+                return result.required == truth.settings.policy_of(topic).min_domains
+            return isinstance(result, Placement)
+        case Describe(name):
+            ranges = Ranges(controlplane.ranges_of(topic.metadata, name))
+            return result == (ranges if topic.exists else NoSuchTopic())
+        case Consume() | Roll() | Commit() | GetCommitted() if (
+            call.operation.range_id not in topic.metadata.ranges
+        ):
+            return result == NoSuchRange()
+        case Consume():
+            return isinstance(result, Page)
+        case Roll():
+            return result == Ok()
+        case Commit(group, range_id, cursor):
+            position = listing.positions.get((group, range_id))
+            return result == Ok() and position is not None and position >= cursor
+        case GetCommitted(group, range_id):
+            return result == Committed(listing.positions.get((group, range_id)))
+        case AddVnode():
+            return False
+        case command:
+            return result == controlplane.apply(topic.metadata, command)[1]
+
+
+def _has_succeeded(truth: Truth, call: Call) -> bool:
+    """Whether a command was applied, and its result names the ranges that it has created."""
+    assert isinstance(call.operation, TopicCommand)
+    listings = truth.during(call)
+    for before, after in pairwise(listings):
+        if is_applied(after, call.request):
+            old, new = before.topic.metadata, after.topic.metadata
+            created = tuple(sorted(set(new.ranges) - set(old.ranges)))
+            expected, reply = controlplane.apply(old, call.operation)
+            is_done = new != old or expected == old
+            is_told = call.result == (Created(created) if created else Ok())
+            return is_done and is_told and not isinstance(reply, Refusal)
+    return False
+
+
+def a_refused_request_has_no_effect(truth: Truth, call: Call) -> str | None:
+    """A request that is refused for certain has stored no record and changed no topic."""
+    name = name_of(call.operation)
+    if not isinstance(call.result, Refusal) or not call.result.is_definite or name is None:
+        return None
+    if count_in_log(truth, name, call.request) or any(
+        is_applied(listing, call.request) for listing in truth.during(call)
+    ):
+        return f"{request_name(call.request)} is refused with {call.result}, but has taken effect"
+    return None
+
+
+def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> str | None:
+    """A roll or a command is confirmed only when the heads that it ends are sealed."""
+    if isinstance(call.result, Refusal):
+        return None
+    heads = []
+    if isinstance(call.operation, Roll):
+        heads = [truth.during(call)[0].topic.logs.get(call.operation.range_id, Log()).head]
+    if isinstance(call.operation, TopicCommand):
+        for listing in truth.during(call):
+            if is_applied(listing, call.request):
+                topic = listing.topic
+                heads += [log.head for each, log in topic.logs.items() if not topic.is_active(each)]
+    for head in heads:
+        if head is not None and truth.log(head.id.range_id).head == head:
+            name = range_name(head.id.range_id)
+            return (
+                f"{request_name(call.request)} is confirmed, and the head of {name} is not sealed"
+            )
+    return None
+
+
+def _is_in(block: Range, record: Record) -> bool:
+    return position_of(record.key, block.keyspace_size) in range(block.key_start, block.key_end)
+
+
+def _stored(
+    truth: Truth, range_id: RangeId, start: int, end: int
+) -> list[tuple[Offset, Record, object]]:
+    """Return what a range has ever had from `start` up to `end`: offsets, records and requests."""
+    found: list[tuple[Offset, Record, object]] = []
+    for segment in truth.segments_ever(range_id.topic):
+        if segment.id.range_id == range_id and segment.start < end:
+            content = truth.content(segment)
+            for offset in range(max(start, content.start), min(end, content.end)):
+                place = offset - content.start
+                found.append((Offset(offset), content.records[place], content.requests[place]))
+    return found
+
+
+ANSWER_INVARIANTS = (
+    a_producer_is_told_where_its_records_are,
+    a_page_has_what_its_cursor_passes,
+    no_cursor_leaves_a_range_that_takes_records,
+    no_loss_is_told_that_did_not_happen,
+    no_consumer_is_caught_up_while_records_are_stored,
+    no_consumer_gets_more_than_it_asked_for,
+    a_wrong_request_is_refused,
+    an_answer_was_true_during_its_request,
+    a_refused_request_has_no_effect,
+    what_is_confirmed_as_closed_takes_no_records,
+)

@@ -1,0 +1,70 @@
+"""The invariants of one listed segment and its copies. They hold in every state.
+
+Each function returns the harm in words, or None if its invariant holds. A seal on too few copies
+harms no client until the next fault, so these look at the disks.
+"""
+
+from malachi_model.checker.model.network.truth import Truth, range_name, segment_name
+from malachi_model.reference.target.values import Segment
+
+
+def no_acknowledged_record_is_lost(truth: Truth, segment: Segment) -> str | None:
+    """An acknowledged or served record is on a majority of its listed disks; lost ones count."""
+    promised = truth.promised.get(segment.id.range_id, 0)
+    end = promised if segment.seal is None else min(promised, segment.seal.end)
+    return _too_few_holders(truth, segment, end)
+
+
+def a_sealed_segment_is_on_a_majority(truth: Truth, segment: Segment) -> str | None:
+    """A sealed segment is whole on a majority of its listed disks; lost ones count."""
+    return None if segment.seal is None else _too_few_holders(truth, segment, segment.seal.end)
+
+
+def _too_few_holders(truth: Truth, segment: Segment, end: int) -> str | None:
+    if end <= segment.start:
+        return None
+    lacking = [
+        disk.broker
+        for disk in segment.replicas
+        if (copy := truth.copy_on(disk, segment)) is not None and copy.span.end < end
+    ]
+    if 2 * (len(segment.replicas) - len(lacking)) > truth.settings.replicas:
+        return None
+    name = segment_name(segment.id)
+    return f"{' and '.join(lacking)} lack offset {end - 1} of {name}, and have lost no disk"
+
+
+def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> str | None:
+    """A range without a head ends above each record that was acknowledged or served."""
+    range_id = segment.id.range_id
+    log, promised = truth.log(range_id), truth.promised.get(range_id, 0)
+    if log.head is not None or promised <= log.edge:
+        return None
+    name = range_name(range_id)
+    return f"{name} is sealed at {log.edge}, but a client has been told of offset {promised - 1}"
+
+
+def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
+    """Each copy of a segment is a prefix of what was first stored in it."""
+    written = truth.written.get(segment.id)
+    if written is None:
+        return None
+    for broker, store in truth.stores.items():
+        copy = store.copies.get(segment.id)
+        if copy is None:
+            continue
+        span, count = copy.span, len(copy.span.records)
+        expected = (segment.start, written.records[:count], written.requests[:count])
+        if (span.start, span.records, span.requests) != expected:
+            return (
+                f"{broker} has other records in {segment_name(segment.id)} than were stored first"
+            )
+    return None
+
+
+COPY_INVARIANTS = (
+    no_acknowledged_record_is_lost,
+    no_acknowledged_record_lies_above_a_seal,
+    a_sealed_segment_is_on_a_majority,
+    the_copies_of_a_segment_agree,
+)

@@ -1,0 +1,286 @@
+"""The invariants of the latest change that the control plane has made to one name.
+
+Each function returns the harm in words, or None if its invariant holds.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.truth import (
+    Listing,
+    Truth,
+    range_name,
+    request_name,
+    segment_name,
+)
+from malachi_model.reference import controlplane
+from malachi_model.reference.placing import domains_covered
+from malachi_model.reference.target.messages import Commit, Forward, Operate, Produce
+from malachi_model.reference.target.values import Log, RequestId, Segment, Topic
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
+from malachi_model.spec.vocabulary import RangeId, TopicName
+
+
+class Change(NamedTuple):
+    """Two listings of one name, one after the other."""
+
+    before: Listing
+    after: Listing
+    segments: tuple[tuple[Segment | None, Segment], ...]
+    """Each segment that is new or different, with what it was before."""
+
+
+def latest_change(truth: Truth, name: TopicName) -> Change | None:
+    """Return the latest change of a name, or None if there has been none."""
+    history = truth.history(name)
+    if len(history) == 1:
+        return None
+    before, after = history[-2:]
+    segments = []
+    for _, old, new in _changed_logs(before.topic, after.topic):
+        known = {segment.id: segment for segment in old.segments}
+        segments += [
+            (known.get(each.id), each) for each in new.segments if known.get(each.id) != each
+        ]
+    return Change(before, after, tuple(segments))
+
+
+def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, Log]]:
+    for range_id in sorted({*before.logs, *after.logs}):
+        old, new = before.logs.get(range_id, Log()), after.logs.get(range_id, Log())
+        if old is not new:
+            yield range_id, old, new
+
+
+def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
+    """A range's segments follow each other without gap or overlap, and no id ever returns."""
+    before, after = change.before.topic, change.after.topic
+    for range_id, old, new in _changed_logs(before, after):
+        end: int | None = new.start
+        for segment in new.segments:
+            if segment.start != end:
+                return f"{segment_name(segment.id)} does not begin where the segment before it ends"
+            end = None if segment.seal is None else segment.seal.end
+        if new.edge < old.edge or (not old.segments and new.start != old.start):
+            return f"{range_name(range_id)} goes from offset {old.edge} to {new.edge}"
+    used = {segment.id for segment in change.before.expired}
+    for was, segment in change.segments:
+        if was is None and segment.id in used:
+            return f"{segment_name(segment.id)} is opened a second time"
+    for range_id in after.metadata.ranges:
+        if range_id not in before.metadata.ranges and any(
+            range_id in each.topic.metadata.ranges for each in truth.history(after.name)[:-1]
+        ):
+            return f"{range_name(range_id)} is created a second time"
+    return None
+
+
+def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
+    """A seal never changes. It has the size of the records below it, and the vnode's time."""
+    for was, segment in change.segments:
+        name = segment_name(segment.id)
+        if was is not None and was.seal is not None:
+            if segment.seal != was.seal:
+                return f"the seal of {name} changes"
+        elif segment.seal is not None:
+            content = truth.content(segment)
+            if (segment.seal.end, segment.seal.size) != (content.end, content.size):
+                return f"the seal of {name} does not have the end and the size of its records"
+            if segment.seal.sealed_at != change.after.now:
+                return f"the seal of {name} has another time than the vnode's"
+    return None
+
+
+def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> str | None:
+    """A segment lists the configured number of brokers, in the domains that a hard policy asks."""
+    settings = truth.settings
+    for was, segment in change.segments:
+        name, brokers = segment_name(segment.id), {disk.broker for disk in segment.replicas}
+        if not len(brokers) == len(segment.replicas) == settings.replicas:
+            return f"{name} lists {len(brokers)} brokers, and not {settings.replicas}"
+        if was is not None and was.seal is None and was.replicas != segment.replicas:
+            return f"{name} gets other replicas while it takes records"
+    for was, segment in change.segments:
+        if was is None:
+            policy = settings.policy_of(change.after.topic)
+            brokers = {disk.broker for disk in segment.replicas}
+            covered = domains_covered(brokers, policy.spread_by, settings.attributes)
+            if covered < (policy.min_domains or 0):
+                return f"{segment_name(segment.id)} opens in only {covered} domains"
+        elif was.replicas != segment.replicas and _is_thinned(truth, was, segment):
+            return f"a move leaves {segment_name(segment.id)} in fewer domains than its policy asks"
+    return None
+
+
+def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
+    """Whether a move breaks each policy that its coordinator can have seen."""
+    settings = truth.settings
+    for listing in truth.history(segment.id.range_id.topic):
+        if listing.topic.segment(segment.id) == was:
+            policy = settings.policy_of(listing.topic)
+            before, after = (
+                domains_covered(
+                    [d.broker for d in each.replicas], policy.spread_by, settings.attributes
+                )
+                for each in (was, segment)
+            )
+            if after >= min(before, policy.min_domains or 0):
+                return False
+    return True
+
+
+def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change) -> str | None:
+    """Only an active range gets a head, and only when no earlier range of its keys has one."""
+    topic = change.after.topic
+    for was, segment in change.segments:
+        if was is not None:
+            continue
+        range_id = segment.id.range_id
+        if not topic.is_active(range_id):
+            return f"{segment_name(segment.id)} opens in a range that is retired"
+        for parent in topic.metadata.ranges[range_id].parents:
+            if topic.logs[parent].head is not None:
+                return f"{segment_name(segment.id)} opens while {range_name(parent)} takes records"
+    if topic.exists and not change.before.topic.exists:
+        for range_id, log in topic.logs.items():
+            if log.head is not None:
+                return f"{topic.name} is created while {range_name(range_id)} takes records"
+    return None
+
+
+def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | None:
+    """A segment goes only after its seal, and if it was over a limit or its topic is deleted."""
+    for segment in change.after.expired[len(change.before.expired) :]:
+        history = truth.history(change.after.topic.name)
+        if segment.seal is None or not any(
+            _may_expire(truth, each.topic, segment) for each in history
+        ):
+            return f"{segment_name(segment.id)} is no longer listed, and no request covers that"
+    return None
+
+
+def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
+    listed = topic.segment(segment.id)
+    if listed is None or listed.seal is None:
+        return False
+    if segment.id.range_id not in topic.metadata.ranges:
+        return True
+    limits = truth.settings.policy_of(topic).retention
+    age = truth.latest_clock - listed.seal.sealed_at
+    if limits.max_age_ms is not None and age > limits.max_age_ms:
+        return True
+    later = [each for each in topic.logs[segment.id.range_id].segments if each.id >= segment.id]
+    size = sum(each.seal.size for each in later if each.seal is not None)
+    return limits.max_bytes is not None and size > limits.max_bytes
+
+
+def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
+    """The sealed segments have each batch whole and once, and none that was refused."""
+    for was, segment in change.segments:
+        if segment.seal is None or (was is not None and was.seal is not None):
+            continue
+        content = truth.content(segment)
+        for request in dict.fromkeys(content.requests):
+            call, name = truth.calls[request], request_name(request)
+            assert isinstance(call.operation, Produce)
+            if isinstance(call.result, Refusal) and call.result.is_definite:
+                return f"{name} was refused, and is part of {segment_name(segment.id)}"
+            if count_in_log(truth, change.after.topic.name, request) != len(call.operation.records):
+                return f"the records of {name} are not in the log exactly once"
+    return None
+
+
+def count_in_log(truth: Truth, name: TopicName, request: RequestId) -> int:
+    """Count a request's records among those that are sealed in, acknowledged or served."""
+    count = 0
+    for segment in truth.segments_ever(name):
+        written = truth.written.get(segment.id)
+        if written is not None and request in written.requests:
+            promised = truth.promised.get(segment.id.range_id, 0)
+            end = promised if segment.seal is None else segment.seal.end
+            count += written.between(written.start, end).requests.count(request)
+    return count
+
+
+def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | None:
+    """A segment was below the limit of its size when it took its last batch."""
+    for was, segment in change.segments:
+        if segment.seal is not None and was is not None and was.seal is None:
+            content = truth.content(segment)
+            last = content.offset_of(content.requests[-1]) if content.requests else None
+            before_last = content.between(content.start, content.start if last is None else last)
+            if before_last.size >= truth.settings.segment_max_bytes:
+                return f"{segment_name(segment.id)} took a batch when it was full"
+    return None
+
+
+def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> str | None:
+    """Each change of a topic is what the command of a request asks for."""
+    before, after = change.before.topic, change.after.topic
+    if after.metadata == before.metadata:
+        return None
+    cause = change.after.cause
+    if not isinstance(cause, Operate) or truth.calls[cause.request].operation != cause.command:
+        return f"{after.name} changes, and no operator has asked for it"
+    expected, _ = controlplane.apply(before.metadata, cause.command)
+    if isinstance(cause.command, CreateTopic) and not before.exists:
+        is_right = list(after.metadata.ranges.values()) == list(expected.ranges.values())
+    else:
+        is_right = after.metadata == expected
+    return (
+        None if is_right else f"{after.name} does not change as {request_name(cause.request)} asks"
+    )
+
+
+def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> str | None:
+    """A command is applied once. After its request has ended, no other command may come first."""
+    cause = change.after.cause
+    if not isinstance(cause, Operate):
+        return None
+    call, name = truth.calls[cause.request], request_name(cause.request)
+    earlier = truth.history(change.after.topic.name)[:-1]
+    if any(is_applied(each, cause.request) for each in earlier):
+        return f"{name} is applied twice"
+    if isinstance(call.result, Refusal) and call.result.is_definite:
+        return f"{name} is applied after it was refused"
+    if call.until is not None and any(
+        isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
+    ):
+        return f"{name} had ended, and is applied after a later command"
+    return None
+
+
+def is_applied(listing: Listing, request: RequestId) -> bool:
+    """Whether a listing is the result of this request's command or commit."""
+    return isinstance(listing.cause, Operate | Forward) and listing.cause.request == request
+
+
+def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | None:
+    """A position changes only upward, by a commit that is not refused, or goes with its topic."""
+    before, after = change.before.positions, change.after.positions
+    cause = change.after.cause
+    if after == before or (not change.after.topic.exists and after == Map()):
+        return None
+    if isinstance(cause, Forward) and isinstance(commit := cause.operation, Commit):
+        key, result = (commit.group, commit.range_id), truth.calls[cause.request].result
+        is_upward = key not in before or before[key] < commit.cursor
+        is_refused = isinstance(result, Refusal) and result.is_definite
+        if is_upward and not is_refused and after == before.set(key, commit.cursor):
+            return None
+    return f"the positions in {change.after.topic.name} change, and no commit explains it"
+
+
+LISTING_INVARIANTS = (
+    no_offset_or_id_is_used_twice,
+    a_seal_is_final_and_true,
+    records_are_kept_where_the_operator_asked,
+    a_range_opens_after_its_ancestors_have_closed,
+    no_record_expires_before_its_time,
+    a_batch_is_stored_at_most_once,
+    no_batch_goes_into_a_full_segment,
+    a_topic_changes_only_as_an_operator_asked,
+    no_command_takes_effect_twice_or_too_late,
+    no_committed_position_is_forgotten,
+)

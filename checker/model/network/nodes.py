@@ -1,0 +1,103 @@
+"""The nodes of a cluster: which role each runs, how it begins, and what a fault leaves of it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.reference.target import coordinator, frontend, store, topics, vnode
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.messages import Entry, Message, Sends
+from malachi_model.reference.target.ring import owner_of
+from malachi_model.reference.target.store import Copy, Store
+from malachi_model.reference.target.values import Address, Log, Settings, Span, Topic
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, SegmentId, TopicName
+
+Node = Frontend | Store | Vnode | Coordinator
+Event = Delivery[Message] | Tick | Start | Damage
+
+
+@dataclass(frozen=True, slots=True)
+class Roles:
+    """The step function of each role. A defect, or a user's own role, replaces one of them."""
+
+    frontend: Callable[[Frontend, Any], tuple[Frontend, Sends]] = frontend.step
+    store: Callable[[Store, Any], tuple[Store, Sends]] = store.step
+    vnode: Callable[[Vnode, Any], tuple[Vnode, Sends]] = vnode.step
+    coordinator: Callable[[Coordinator, Any], tuple[Coordinator, Sends]] = coordinator.step
+
+    def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Let a node take one step."""
+        match node:
+            case Store():
+                return self.store(node, event)
+            case Frontend():
+                return self.frontend(node, event)
+            case Vnode():
+                return self.vnode(node, event)
+            case Coordinator():
+                return self.coordinator(node, event)
+
+
+@dataclass(frozen=True, slots=True)
+class OldTopic:
+    """A topic that exists when a run begins, and all of whose records have expired."""
+
+    name: TopicName
+    bits: int = 4
+    next_offset: int = 0
+    next_segment: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The nodes of a cluster. The settings name its brokers and vnodes."""
+
+    settings: Settings
+    frontends: tuple[Address, ...] = ("f1",)
+    coordinators: tuple[Address, ...] = ("c1",)
+    topics: tuple[OldTopic, ...] = ()
+
+    @property
+    def brokers(self) -> tuple[Broker, ...]:
+        """The names of the stores."""
+        return tuple(disk.broker for disk in self.settings.first_disks)
+
+
+def first_nodes(layout: Layout) -> dict[Address, Node]:
+    """Return the state of each node of a cluster that has just been formed."""
+    settings = layout.settings
+    vnodes = {name: vnode.first_state(settings, name) for name in sorted(settings.tokens)}
+    for old in layout.topics:
+        owner = vnodes[owner_of(settings, settings.first_ring, old.name)]
+        topic, _ = topics.apply(Topic(old.name), CreateTopic(old.name, old.bits))
+        logs = Map((root, Log(old.next_offset, (), old.next_segment)) for root in topic.logs)
+        entries = owner.entries.set(old.name, Entry(replace(topic, logs=logs)))
+        vnodes[owner.name] = replace(owner, entries=entries)
+    nodes: dict[Address, Node] = {name: Frontend(settings) for name in layout.frontends}
+    nodes.update((disk.broker, Store(settings, disk)) for disk in settings.first_disks)
+    nodes.update(vnodes.items())
+    nodes.update((name, Coordinator(settings)) for name in layout.coordinators)
+    return nodes
+
+
+def crashed(node: Node) -> Node:
+    """Return what a crash leaves of a node: its settings, and the fields that are durable."""
+    return type(node)(node.settings, **{name: getattr(node, name) for name in node.DURABLE})
+
+
+def with_blank_disk(node: Store) -> Store:
+    """Return a store whose disk has been replaced by a blank one."""
+    return store.blank(node.settings, node.disk.broker)
+
+
+def with_erased_copy(node: Store, segment_id: SegmentId) -> Store:
+    """Return a store that has lost the records and the fence of a copy, and is not told yet."""
+    copy = node.copies[segment_id]
+    erased = Copy(Span(copy.span.start), move=copy.move)
+    return replace(node, copies=node.copies.set(segment_id, erased))

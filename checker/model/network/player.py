@@ -1,0 +1,57 @@
+"""A run: a network, its judge, and the steps that it has taken."""
+
+from collections import Counter
+
+from malachi_model.checker.model.network.actions import Action, Ask
+from malachi_model.checker.model.network.judge import Judge
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.races import Races
+from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.truth import Breach
+from malachi_model.reference.target.messages import Operation
+from malachi_model.reference.target.values import Address, RequestId
+
+
+class BreachError(Exception):
+    """Ends a run at its first breach. The player has the details."""
+
+
+class Player:
+    """Plays actions on a network, and judges each step."""
+
+    def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
+        self.network = Network(layout, roles)
+        self.judge = Judge(self.network)
+        self.truth = self.judge.truth
+        self.races = Races(self.network, self.truth)
+        self.played: list[Played] = []
+        self.breaches: list[Breach] = []
+        self._numbers: Counter[Address] = Counter()
+
+    def do(self, action: Action) -> Played:
+        """Play an action that is possible. Raises BreachError if it breaks an invariant."""
+        if isinstance(action, Ask):
+            client, number = action.request
+            self._numbers[client] = max(self._numbers[client], number)
+        played = self.network.do(action)
+        self.played.append(played)
+        breaches = self.judge.observe(played)
+        self.races.observe(played)
+        if breaches:
+            self.fail(*breaches)
+        return played
+
+    def next_request(self, client: Address) -> RequestId:
+        """Return the id that a client's next request gets."""
+        return RequestId(client, self._numbers[client] + 1)
+
+    def ask(self, client: Address, frontend: Address, operation: Operation) -> RequestId:
+        """Let a client send its next request."""
+        request = self.next_request(client)
+        self.do(Ask(request, frontend, operation))
+        return request
+
+    def fail(self, *breaches: Breach) -> None:
+        """End the run with these breaches."""
+        self.breaches += breaches
+        raise BreachError

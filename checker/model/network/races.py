@@ -1,0 +1,150 @@
+"""Recognises the rare races in a run, so that a report can say how often each was reached."""
+
+from collections.abc import Iterator, Mapping
+
+from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk
+from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.truth import Truth
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.messages import (
+    Append,
+    Fence,
+    Handover,
+    Locate,
+    Message,
+    Moved,
+    MoveReplica,
+    Operate,
+    RecordSeal,
+    Remove,
+    Replicate,
+    Status,
+    Tail,
+)
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Disk, Topic
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.reference.vnodes import topic_of
+from malachi_model.spec.vocabulary import TopicName
+
+RACES: Mapping[str, str] = {
+    "disks-in-turn": "a listed disk is lost after healing has replaced another",
+    "too-many-lost": "half of a segment's copies or more are lost",
+    "two-failovers": "two coordinators close the same head at once",
+    "two-seals": "a seal arrives for a segment that is sealed at another end",
+    "write-back": "a tail is written back before a seal",
+    "late-record": "a fenced follower gets a record",
+    "blank-fence": "a blank disk is asked to fence its predecessor's copy",
+    "late-batch": "a batch arrives for a copy that was removed",
+    "repeated-batch": "a primary gets a batch again",
+    "located-batch": "a frontend looks for its batch in a sealed segment",
+    "late-move": "a move arrives after another one",
+    "late-removal": "an order to remove a copy arrives after healing has made it again",
+    "late-command": "a command arrives for an older version of its topic",
+    "stale-ring": "a request is sent to a vnode that has given its topic away",
+    "early-request": "a request reaches a new vnode before the handover",
+    "repeated-handover": "a handover arrives again",
+}
+
+
+class Races:
+    """Collects the races of one run."""
+
+    def __init__(self, network: Network, truth: Truth) -> None:
+        self.network = network
+        self.truth = truth
+        self.reached: set[str] = set()
+        self._lost: set[Disk] = set()
+        """The disks that a segment listed when they were lost."""
+
+    def observe(self, played: Played) -> None:
+        """Take note of the step that the network has just taken."""
+        before, message = played.before, played.message
+        if isinstance(played.action, LoseDisk | DamageCopy):
+            self.reached.update(self._of_loss(played))
+        elif isinstance(before, Coordinator):
+            if not isinstance(played.action, Deliver) and self._do_failovers_overlap():
+                self.reached.add("two-failovers")
+        elif isinstance(before, Store) and message is not None:
+            self.reached.update(_at_store(before, message))
+        elif isinstance(before, Vnode) and message is not None:
+            self.reached.update(_at_vnode(before, message))
+            if before.ring and any(
+                isinstance(sent, Moved) and sent.request is not None and before.ring == sent.ring
+                for _, sent in played.sent
+            ):
+                self.reached.add("stale-ring")
+
+    def _do_failovers_overlap(self) -> bool:
+        nodes = [self.network.nodes[name] for name in self.network.layout.coordinators]
+        closed = [key for node in nodes if isinstance(node, Coordinator) for key in node.closings]
+        return any(
+            closed.count(key) > 1
+            and (head := self.truth.log(key.range_id).head) is not None
+            and head.id == key
+            for key in closed
+        )
+
+    def _of_loss(self, played: Played) -> Iterator[str]:
+        assert isinstance(played.before, Store)
+        segments = list(self.truth.listed())
+        listed = {disk for segment in segments for disk in segment.replicas}
+        if isinstance(played.action, LoseDisk) and played.before.disk in listed:
+            if self._lost and self._lost.isdisjoint(listed):
+                yield "disks-in-turn"
+            self._lost.add(played.before.disk)
+        for segment in segments:
+            lost = sum(self.truth.copy_on(disk, segment) is None for disk in segment.replicas)
+            if 2 * lost >= len(segment.replicas):
+                yield "too-many-lost"
+
+
+def _at_store(store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
+    match message:
+        case Append(request, segment) if (copy := store.copies.get(segment.id)) is not None:
+            if copy.status is Status.REMOVED:
+                yield "late-batch"
+            if request in copy.span.requests:
+                yield "repeated-batch"
+        case Replicate(segment, span) if (copy := store.copies.get(segment.id)) is not None:
+            if copy.status is Status.FENCED and copy.span.end < span.end:
+                yield "late-record"
+        case Fence(segment) if store.disk not in segment.replicas:
+            yield "blank-fence"
+        case Tail(segment) if segment.seal is None:
+            yield "write-back"
+        case Locate():
+            yield "located-batch"
+        case Remove(segment_id, int(moves)) if (copy := store.copies.get(segment_id)) is not None:
+            if copy.move > moves:
+                yield "late-removal"
+        case _:
+            return
+
+
+def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:
+    match message:
+        case Handover():
+            if vnode.ring:
+                yield "repeated-handover"
+            elif vnode.early:
+                yield "early-request"
+        case RecordSeal(_, segment_id, end) if topic := _topic(vnode, segment_id.range_id.topic):
+            segment = topic.segment(segment_id)
+            if segment is not None and segment.seal is not None and segment.seal.end != end:
+                yield "two-seals"
+        case MoveReplica(segment_id, moves) if topic := _topic(vnode, segment_id.range_id.topic):
+            segment = topic.segment(segment_id)
+            if segment is not None and segment.moves > moves:
+                yield "late-move"
+        case Operate(request, command, version) if topic := _topic(vnode, topic_of(command)):
+            decided = vnode.entries[topic.name].decided.get(request.client)
+            if topic.version > version and (decided is None or decided[0] < request.number):
+                yield "late-command"
+        case _:
+            return
+
+
+def _topic(vnode: Vnode, name: TopicName | None) -> Topic | None:
+    entry = None if name is None else vnode.entries.get(name)
+    return None if entry is None else entry.topic

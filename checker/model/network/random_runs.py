@@ -1,0 +1,122 @@
+"""Plays the run of a seed, or a script of actions again, and shrinks a run that fails."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
+from malachi_model.checker.model.network.drawing import Dice, Drawer, draw_layout
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.service import Serve, Service
+from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.reference.target.messages import Message
+from malachi_model.spec.values import replace
+
+MOST_SHRINKING_STEPS = 400_000
+"""Shrinking stops after it has played this many steps, which take some seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A finished run, and the script that plays it again."""
+
+    player: Player
+    script: tuple[Action | Serve, ...]
+    was_due: bool = False
+    """Whether service was due in its last phase, and so was judged."""
+
+    @property
+    def broken(self) -> frozenset[str]:
+        """The names of the invariants that its last step breaks."""
+        return frozenset(breach.invariant for breach in self.player.breaches)
+
+
+def play_seed(seed: int, roles: Roles = Roles()) -> Run:
+    """Draw and play the run of a seed, up to its first breach."""
+    dice = Dice(seed)
+    drawer = Drawer(dice, Player(draw_layout(dice), roles))
+    with suppress(BreachError):
+        drawer.play()
+    return Run(drawer.player, tuple(drawer.script), drawer.was_due)
+
+
+def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
+    """Play a script up to its first breach. Raises ValueError at an action that cannot happen."""
+    player, was_due = Player(layout, roles), False
+    with suppress(BreachError):
+        for place, line in enumerate(script, 1):
+            if isinstance(line, Serve):
+                was_due = Service(player, line).play()
+            elif player.network.is_possible(line):
+                player.do(line)
+            else:
+                raise ValueError(f"step {place} cannot happen: {line}")
+    return Run(player, tuple(script), was_due)
+
+
+Line = tuple[Action | Serve, Message | None]
+"""A line of a script, with the message that it delivered or lost in the original run."""
+
+
+def shrink(failed: Run) -> Run:
+    """Return a shorter run that breaks one of the same invariants.
+
+    It removes ever smaller stretches of the script. A breach of service needs its phases whole,
+    since a phase without some of its deliveries would fail for that reason alone.
+    """
+    service = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
+    lines: list[Line] = [(each.action, each.message) for each in failed.player.played]
+    if failed.broken & service:
+        messages = {id(each.action): each.message for each in failed.player.played}
+        lines = [(line, messages.get(id(line))) for line in failed.script]
+    best, budget = failed, MOST_SHRINKING_STEPS
+    for size in _sizes(len(lines)):
+        start = len(lines) - size
+        while start > -size and budget > 0:
+            run, kept = _play_loosely(failed.player, lines[: max(start, 0)] + lines[start + size :])
+            budget -= len(run.player.played) + 1
+            if run.broken & failed.broken:
+                best, lines = run, kept
+            start = min(start, len(lines)) - size
+    return best
+
+
+def _sizes(length: int) -> Iterator[int]:
+    """Yield the lengths of the stretches to remove. One removal can allow another, so 1 repeats."""
+    while (length := length // 2) > 1:
+        yield length
+    yield from (1, 2, 1, 1)
+
+
+def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Line]]:
+    """Play those lines that can still happen, and return the run with them."""
+    player = Player(original.network.layout, original.network.roles)
+    kept: list[Line] = []
+    with suppress(BreachError):
+        for line, message in lines:
+            if isinstance(line, Serve):
+                kept.append((line, None))
+                Service(player, line).play()
+                continue
+            action: Action | None = line
+            if isinstance(line, Deliver | Drop):
+                found = _most_like(player, line.id, message)
+                action = None if found is None else replace(line, id=found)
+            if action is not None and player.network.is_possible(action):
+                kept.append((action, message))
+                player.do(action)
+    return Run(player, tuple(line for line, _ in kept)), kept
+
+
+def _most_like(player: Player, wanted: MessageId, message: Message | None) -> MessageId | None:
+    """Find the message in flight that takes the place of one in the original run."""
+    in_flight = player.network.in_flight
+    request = getattr(message, "request", None)
+    alike = [
+        each
+        for each, other in in_flight.items()
+        if each[:3] == wanted[:3] and getattr(other, "request", None) == request
+    ]
+    same = [each for each in alike if in_flight[each] == message]
+    return next(iter(same or alike[-1:]), None)

@@ -1,0 +1,154 @@
+"""A running cluster: its nodes, the messages in flight, and the clocks. It knows no rule."""
+
+from collections import Counter
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    DamageCopy,
+    Deliver,
+    Drop,
+    Elapse,
+    Envelope,
+    Fire,
+    LoseDisk,
+    MessageId,
+    Restart,
+    SetClock,
+    Stop,
+)
+from malachi_model.checker.model.network.nodes import (
+    Event,
+    Layout,
+    Node,
+    Roles,
+    crashed,
+    first_nodes,
+    with_blank_disk,
+    with_erased_copy,
+)
+from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.messages import Message, Request
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Address
+from malachi_model.spec.vocabulary import Broker
+
+
+class Played(NamedTuple):
+    """An action that has happened, with what it led to."""
+
+    action: Action
+    message: Message | None = None
+    """The message that arrived or was lost."""
+    node: Address | None = None
+    """The node whose state may have changed; None if the action reached no node."""
+    before: Node | None = None
+    """That node's state before the action."""
+    sent: tuple[Envelope, ...] = ()
+
+
+class Network:
+    """The nodes of one cluster, and the messages between them and their clients."""
+
+    def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
+        self.layout = layout
+        self.roles = roles
+        self.nodes = first_nodes(layout)
+        self.stopped: set[Address] = set()
+        self.in_flight: dict[MessageId, Message] = {}
+        """In the order in which they were sent."""
+        self.now = 0
+        self.skews: dict[Address, int] = {}
+        self._sent: Counter[tuple[Address, Address, str]] = Counter()
+        self._last_disk_id = max(disk.id for disk in layout.settings.first_disks)
+
+    def clock_of(self, node: Address) -> int:
+        """Return the time that a node's clock shows."""
+        return self.now + self.skews.get(node, 0)
+
+    def store_of(self, broker: Broker) -> Store:
+        """Return the state of a broker's store."""
+        store = self.nodes[broker]
+        assert isinstance(store, Store)
+        return store
+
+    def is_possible(self, action: Action) -> bool:  # noqa: PLR0911 - one case for each action
+        """Whether an action can happen now."""
+        match action:
+            case Deliver() | Drop():
+                return action.id in self.in_flight
+            case Fire(node) | Stop(node):
+                return node in self.nodes and node not in self.stopped
+            case Restart(node) | SetClock(node):
+                return node in self.nodes
+            case LoseDisk(broker):
+                return broker in self.layout.brokers
+            case DamageCopy(broker, segment_id):
+                is_running = broker in self.layout.brokers and broker not in self.stopped
+                return is_running and segment_id in self.store_of(broker).copies
+            case Ask():
+                return action.frontend in self.layout.frontends
+            case Elapse(ms):
+                return ms >= 0
+
+    def do(self, action: Action) -> Played:  # noqa: C901, PLR0911 - one case for each action
+        """Carry out an action that is possible."""
+        match action:
+            case Deliver():
+                return self._deliver(action)
+            case Fire(node, suspects):
+                return self._step(action, node, Tick(self.clock_of(node), suspects))
+            case Ask(request, frontend, operation):
+                sent = self._send(request.client, frontend, Request(request, operation))
+                return Played(action, sent=(sent,))
+            case Drop():
+                return Played(action, self.in_flight.pop(action.id))
+            case Stop(node):
+                before = self.nodes[node]
+                self.nodes[node] = crashed(before)
+                self.stopped.add(node)
+                return Played(action, None, node, before)
+            case Restart(node):
+                return self._start(action, node, crashed(self.nodes[node]))
+            case LoseDisk(broker):
+                return self._start(action, broker, with_blank_disk(self.store_of(broker)))
+            case DamageCopy(broker, segment_id):
+                erased = with_erased_copy(self.store_of(broker), segment_id)
+                return self._step(action, broker, Damage(segment_id), erased)
+            case Elapse(ms):
+                self.now += ms
+                return Played(action)
+            case SetClock(node, skew_ms):
+                self.skews[node] = skew_ms
+                return Played(action)
+
+    def _deliver(self, action: Deliver) -> Played:
+        sender, to = action.id.sender, action.id.to
+        message = self.in_flight[action.id] if action.is_repeated else self.in_flight.pop(action.id)
+        if to not in self.nodes or to in self.stopped:
+            return Played(action, message)
+        return self._step(action, to, Delivery(sender, message, self.clock_of(to)))
+
+    def _start(self, action: Action, node: Address, left: Node) -> Played:
+        self.stopped.discard(node)
+        self._last_disk_id += isinstance(action, LoseDisk)
+        return self._step(action, node, Start(self._last_disk_id), left)
+
+    def _step(
+        self, action: Action, node: Address, event: Event, left: Node | None = None
+    ) -> Played:
+        """Let a node take a step: from its state, or from what a fault has `left` of it."""
+        before = self.nodes[node]
+        self.nodes[node], sends = self.roles.step(before if left is None else left, event)
+        sent = tuple([self._send(node, to, message) for to, message in sends])
+        return Played(
+            action, event.message if type(event) is Delivery else None, node, before, sent
+        )
+
+    def _send(self, sender: Address, to: Address, message: Message) -> Envelope:
+        link = (sender, to, type(message).__name__)
+        self._sent[link] += 1
+        message_id = MessageId(*link, self._sent[link])
+        self.in_flight[message_id] = message
+        return Envelope(message_id, message)

@@ -1,0 +1,172 @@
+"""Draws what clients ask for. They may name any topic or range, also a retired or deleted one."""
+
+from collections.abc import Mapping, Sequence
+from random import Random
+
+from malachi_model.checker.model.network.truth import Truth
+from malachi_model.reference.keyspace import are_buddies
+from malachi_model.reference.target.messages import (
+    AddVnode,
+    Commit,
+    Consume,
+    Describe,
+    GetCommitted,
+    Operation,
+    Produce,
+    Roll,
+    Unavailable,
+)
+from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.commands import (
+    BindTopicPolicy,
+    CreateTopic,
+    DeleteTopic,
+    MergeRanges,
+    SealTopic,
+    SplitRange,
+)
+from malachi_model.spec.vocabulary import (
+    START,
+    ConsumeCursor,
+    Cursor,
+    Group,
+    Offset,
+    Page,
+    PolicyName,
+    RangeId,
+    Record,
+    TopicName,
+    VnodeId,
+)
+from malachi_model.spec.vocabulary import Sequence as Seq
+
+KEYS = (None, b"a", b"b", b"c", b"d", b"e")
+GROUPS = (Group("g"), Group("h"))
+KINDS: Mapping[str, int] = {
+    "consume": 5,
+    "roll": 2,
+    "reshape": 2,
+    "topic": 2,
+    "bind": 1,
+    "commit": 3,
+    "describe": 1,
+    "vnode": 1,
+    "wrong": 1,
+}
+"""The kinds of requests that a run may have beside produces, each with its weight."""
+PRODUCE_WEIGHT = 8
+
+
+class Workload:
+    """The requests of one run, or of one phase of it."""
+
+    def __init__(
+        self, dice: Random, truth: Truth, names: Sequence[TopicName], kinds: Sequence[str]
+    ) -> None:
+        self.dice = dice
+        self.truth = truth
+        self.names = names
+        self.kinds = ["produce", *kinds]
+        self.weights = [PRODUCE_WEIGHT, *(KINDS[kind] for kind in kinds)]
+
+    def draw(self, request: RequestId) -> Operation:  # noqa: C901, PLR0911 - one case for each kind
+        """Draw the operation of a request."""
+        dice = self.dice
+        last = self.truth.calls.get(RequestId(request.client, request.number - 1))
+        if last is not None and isinstance(last.result, Unavailable) and self._chance(0.5):
+            return last.operation  # the client tries again
+        name = self.names[0] if self._chance(0.7) else dice.choice(self.names)
+        if not self.truth.topic(name).exists and self._chance(0.6):
+            return CreateTopic(name, dice.randint(1, 3))
+        match dice.choices(self.kinds, self.weights)[0]:
+            case "produce":
+                return self.produce(request, name)
+            case "consume":
+                range_id = self._range(name)
+                return Consume(range_id, self._cursor(range_id), dice.choice((1, 2, 100)))
+            case "roll":
+                return Roll(self._range(name))
+            case "reshape":
+                return self._reshape(name)
+            case "topic":
+                return dice.choice(
+                    (DeleteTopic(name), DeleteTopic(name), SealTopic(name), CreateTopic(name, 2))
+                )
+            case "bind":
+                policies = sorted(self.truth.settings.policies)
+                return BindTopicPolicy(name, dice.choice([*policies, None, PolicyName("unknown")]))
+            case "commit":
+                return self._commit(name)
+            case "describe":
+                return Describe(name)
+            case "vnode":
+                return AddVnode(dice.choice(sorted(self.truth.settings.tokens)))
+            case _:
+                return self._wrong(name)
+
+    def produce(self, request: RequestId, name: TopicName) -> Produce:
+        """Draw a batch. Its values say which request sent them first."""
+        key, count = self.dice.choice(KEYS), self.dice.choice((1, 1, 2, 3))
+        values = (f"{request.client}.{request.number}.{place}" for place in range(count))
+        return Produce(name, tuple(Record(key, value.encode()) for value in values))
+
+    def _chance(self, probability: float) -> bool:
+        return self.dice.random() < probability
+
+    def _range(self, name: TopicName) -> RangeId:
+        """Draw an active range, or now and then any that has existed, or the next one."""
+        topic = self.truth.topic(name)
+        active = [each for each in sorted(topic.logs) if topic.is_active(each)]
+        if active and self._chance(0.85):
+            return self.dice.choice(active)
+        return RangeId(name, Seq(self.dice.randint(0, len(topic.logs))))
+
+    def _cursor(self, range_id: RangeId) -> ConsumeCursor:
+        """Draw the start, or a cursor that a page of this range has brought."""
+        cursors = [
+            call.result.cursor
+            for call in self.truth.calls.values()
+            if isinstance(call.result, Page)
+            and isinstance(call.operation, Consume)
+            and call.operation.range_id == range_id
+        ]
+        if self._chance(0.3):
+            # A consumer that has followed the range, and lacks at most its last record.
+            index = len(self.truth.sources(range_id)) - 1
+            end = self.truth.promised.get(range_id, 0) - self.dice.randint(0, 1)
+            return Cursor(max(index, 0), Offset(max(end, 0)))
+        if not cursors or self._chance(0.2):
+            return START
+        return cursors[-1] if self._chance(0.7) else self.dice.choice(cursors)
+
+    def _reshape(self, name: TopicName) -> Operation:
+        topic, first = self.truth.topic(name), self._range(name)
+        ranges = topic.metadata.ranges
+        if first in ranges and self._chance(0.5):
+            for second in sorted(ranges):
+                if topic.is_active(second) and are_buddies(ranges[first], ranges[second]):
+                    return MergeRanges(first, second)
+        return SplitRange(first) if self._chance(0.9) else MergeRanges(first, self._range(name))
+
+    def _commit(self, name: TopicName) -> Operation:
+        group = GROUPS[0] if self._chance(0.8) else GROUPS[1]
+        if self._chance(0.4):
+            return GetCommitted(group, self._range(name))
+        cursor = Cursor(self.dice.randint(0, 1), Offset(self.dice.randint(0, 5)))
+        return Commit(group, self._range(name), cursor)
+
+    def _wrong(self, name: TopicName) -> Operation:
+        range_id, negative = self._range(name), Cursor(0, Offset(-1))
+        return self.dice.choice(
+            (
+                Produce(name, ()),
+                Produce(name, (Record(b"a", b"1"), Record(b"b", b"2"))),
+                Consume(range_id, START, 0),
+                Consume(range_id, negative, 1),
+                Consume(range_id, Cursor(9, Offset(0)), 1),
+                Commit(GROUPS[0], range_id, negative),
+                CreateTopic(TopicName(".."), 1),
+                CreateTopic(name, 0),
+                AddVnode(VnodeId("unknown")),
+            )
+        )
