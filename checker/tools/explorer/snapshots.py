@@ -241,8 +241,10 @@ def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool
 def _carried_message(task: Task) -> MessageInFlight | None:
     """Return the batch, fence or reply that a pending action of a script delivers, or None."""
     match task.given:
-        case (_, vocabulary.Dispatch() as sent, *reply):
-            return message_of(task.front, format_records(sent.records), sent, *reply)
+        case (_, vocabulary.Dispatch() as sent, reply):
+            return message_of(task.front, format_records(sent.records), sent, reply)
+        case (_, vocabulary.Dispatch() as sent, *_):  # on its way to the primary or a follower
+            return message_of(task.front, format_records(sent.records), sent)
         case (vocabulary.Roll() as roll,):
             return message_of(task.front, "", roll)
         case (*_, vocabulary.Roll() as roll, end, size):

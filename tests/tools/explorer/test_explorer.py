@@ -100,6 +100,17 @@ def test_a_random_walk_in_each_kind_of_world_is_drawn_and_can_be_saved(name):
     assert verdict_when_saved(screen) == "as expected"
 
 
+def test_a_batch_on_its_way_to_a_follower_is_drawn_as_a_request():
+    steps = (
+        "the-start-goes-on~4bc1,the-start-goes-on~d429,an-act-begins~45cd,a-message-arrives~84cd"
+    )
+
+    screen = look(f"scope=open-apart&steps={steps}", at=END)
+
+    assert screen.at == 4
+    assert "batch" in picture(screen)
+
+
 def test_the_choices_lead_to_all_states_of_a_scope_and_to_no_other():
     scope = min((each for each in SCOPES if each.size), key=lambda each: each.size.states)
     stage = Walk(Link(scope.name)).stage
