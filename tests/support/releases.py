@@ -8,7 +8,7 @@ from copy import deepcopy
 from pathlib import Path
 
 DATA = Path(__file__).parents[1] / "data" / "released"
-RELEASES = ("b3ba119", "9734c5a", "2ce192f1")
+RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 SIZES = ("states", "transitions", "depth")
