@@ -27,24 +27,24 @@ class Closing:
 
 
 def fences(segment: Segment) -> Sends:
-    """Ask every replica of a head to fence its copy."""
+    """[TGT-18] Ask every replica of a head to fence its copy."""
     return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)
 
 
 def hear(closing: Closing, fenced: Fenced) -> Closing:
-    """Note a replica's end. Reports overtake each other, but a fenced copy only grows."""
+    """[TGT-18] Note a replica's end. Reports overtake each other, but a fenced copy only grows."""
     end = max(fenced.end, closing.ends.get(fenced.disk, fenced.end))
     return replace(closing, ends=closing.ends.set(fenced.disk, end))
 
 
 def is_agreed(closing: Closing, end: int) -> bool:
-    """Whether a majority is fenced at exactly this end, so that it may be the seal."""
+    """[TGT-18] Whether a majority is fenced at exactly this end, so that it may be the seal."""
     agreeing = [disk for disk, reported in closing.ends.items() if reported == end]
     return len(agreeing) >= closing.segment.majority
 
 
 def write_backs(closing: Closing) -> Sends:
-    """Once a majority is fenced, let each copy be filled from each longer one.
+    """[TGT-19] Once a majority is fenced, let each copy be filled from each longer one.
 
     The longest alone would not do as the source: it may have died, or be cut off from the others.
     """

@@ -25,7 +25,7 @@ from malachi_model.spec.vocabulary import (
 
 
 def proceed(job: Job, consume: Consume, view: Topic) -> Wait | Result:
-    """Move the cursor on to a segment that may have records for it, and read there."""
+    """[TGT-40] Move the cursor on to a segment that may have records for it, and read there."""
     block = view.metadata.ranges.get(consume.range_id)
     if block is None:
         return NoSuchRange()
@@ -48,6 +48,7 @@ def proceed(job: Job, consume: Consume, view: Topic) -> Wait | Result:
 
 
 def _read(job: Job, consume: Consume, view: Topic, segment: Segment, offset: int) -> Wait:
+    """[TGT-41] Ask those replicas that can serve a segment, or close a head that cannot be read."""
     read = Read(job.request, segment, offset, consume.max_records)
     if segment.seal is not None:
         # Any one replica may be dead, short or damaged. The first answer counts.
@@ -60,7 +61,7 @@ def _read(job: Job, consume: Consume, view: Topic, segment: Segment, offset: int
 
 
 def deliver(job: Job, consume: Consume, served: Served) -> Wait | Result:
-    """Make a page of the records that a store has served, or read on if none is for this range."""
+    """[TGT-42] Make a page of the served records, or read on if none is for this range."""
     assert job.view is not None
     cursor, skips = _progress(job, consume)
     span = served.span

@@ -87,7 +87,7 @@ def _receive(coordinator: Coordinator, message: ToCoordinator) -> Stepped:
 
 
 def tick(coordinator: Coordinator, event: Tick) -> Stepped:
-    """Act on what has been reported since the last tick, forget it, and ask again."""
+    """[TGT-46] Act on what has been reported since the last tick, forget it, and ask again."""
     sends: list[Send] = []
     closings: dict[SegmentId, Closing] = {}
     for name in sorted(coordinator.views):
@@ -109,7 +109,7 @@ def tick(coordinator: Coordinator, event: Tick) -> Stepped:
 def _tend_sealed(
     coordinator: Coordinator, topic: Topic, range_id: RangeId, event: Tick
 ) -> Iterator[Send]:
-    """Let a range's oldest segments expire, and heal the other sealed ones."""
+    """[TGT-50] Let a range's oldest segments expire, and heal the other sealed ones."""
     log = topic.logs[range_id]
     sealed = [segment for segment in log.segments if segment.seal is not None]
     if range_id in topic.metadata.ranges:
@@ -126,7 +126,7 @@ def _tend_sealed(
 
 
 def must_close(coordinator: Coordinator, topic: Topic, head: Segment, event: Tick) -> bool:
-    """Whether a head has to be closed. That is always safe, so a false suspicion does no harm."""
+    """[TGT-47] Whether to close a head. That is always safe, so a false suspicion does no harm."""
     settings = coordinator.settings
     if not topic.is_active(head.id.range_id):
         # The frontend that retired the range may have died before it closed the head.
@@ -150,7 +150,7 @@ def must_close(coordinator: Coordinator, topic: Topic, head: Segment, event: Tic
 
 
 def hear_fence(coordinator: Coordinator, fenced: Fenced) -> Stepped:
-    """Note a replica's end, and record the seal once a majority agrees on it."""
+    """[TGT-18] Note a replica's end, and record the seal once a majority agrees on it."""
     before = coordinator.closings.get(fenced.segment_id)
     if before is None:
         return coordinator, ()
@@ -169,7 +169,7 @@ def hear_fence(coordinator: Coordinator, fenced: Fenced) -> Stepped:
 def heal(
     coordinator: Coordinator, topic: Topic, segment: Segment, suspects: frozenset[Broker]
 ) -> Iterator[Send]:
-    """Fill the listed copies that are short or damaged, and take the next step of a move."""
+    """[TGT-49] Fill short and damaged copies, and take the next step of a move."""
     reports = {
         disk: report
         for disk in segment.replicas
@@ -197,7 +197,7 @@ def heal(
 
 
 def count_expired(log: Log, limits: RetentionPolicy, now: int) -> int:
-    """Count the oldest sealed segments of a range that are over a limit of retention."""
+    """[TGT-50] Count the oldest sealed segments of a range that are over a limit of retention."""
     seals = [segment.seal for segment in log.segments if segment.seal is not None]
     kept_bytes = sum(seal.size for seal in seals)
     for count, seal in enumerate(seals):
@@ -210,7 +210,7 @@ def count_expired(log: Log, limits: RetentionPolicy, now: int) -> int:
 
 
 def sweep(coordinator: Coordinator) -> Iterator[Send]:
-    """Order stores to delete the copies that a view shows to be expired or moved away."""
+    """[TGT-51] Order stores to delete the copies that a view shows to be expired or moved away."""
     for broker in sorted(coordinator.inventories):
         inventory = coordinator.inventories[broker]
         for segment_id in sorted(inventory.copies):
@@ -245,7 +245,7 @@ def _is_whole(report: CopyReport, segment: Segment) -> bool:
 def _wanted_move(
     coordinator: Coordinator, topic: Topic, segment: Segment, suspects: frozenset[Broker]
 ) -> tuple[Disk, Disk] | None:
-    """Return the best move. A disk is gone if its broker is suspected, or has reported another."""
+    """[TGT-48] Return the best move. A disk is gone if its broker is suspected or has another."""
     inventories = coordinator.inventories
     live = [each.disk for each in inventories.values() if each.disk.broker not in suspects]
     gone = [

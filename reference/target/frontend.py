@@ -88,7 +88,7 @@ def step(front: Frontend, event: Delivery[ToFrontend] | Tick | Start) -> Stepped
 
 
 def take(front: Frontend, message: Request) -> Stepped:
-    """Begin a job for a new request."""
+    """[TGT-35] Begin a job for a new request."""
     request, operation = message.request, message.operation
     latest = front.taken.get(request.client)
     if latest is not None and request.number <= latest:
@@ -106,7 +106,7 @@ def take(front: Frontend, message: Request) -> Stepped:
 
 
 def check_arguments(settings: Settings, operation: Operation) -> Refusal | None:
-    """Return the refusal of a request that is wrong whatever the state of the cluster."""
+    """[TGT-36] Return the refusal of a request that is wrong whatever the state of the cluster."""
     match operation:
         case Produce(_, records) if len({record.key for record in records}) != 1:
             return InvalidArgument("records", "must be one or more, and have the same key")
@@ -123,7 +123,7 @@ def check_arguments(settings: Settings, operation: Operation) -> Refusal | None:
 
 
 def ask(front: Frontend, job: Job) -> Wait:
-    """Send the vnode the message with which a job begins, and with which it tries again."""
+    """[TGT-37] Send the vnode the message with which a job begins, or tries again."""
     match job.operation:
         case Produce() as produce:
             return producing.ask(job, produce, front.suspects)
@@ -155,7 +155,7 @@ def proceed(front: Frontend, job: Job, view: Topic) -> Wait | Result:
 
 
 def hear_reply(front: Frontend, reply: Reply) -> Stepped:
-    """Pass a reply to the job that asked. So what it says was true during that job's request."""
+    """[TGT-37] Pass a reply to the job that asked. So it was true during that job's request."""
     job = None if reply.request is None else front.jobs.get(reply.request)
     if job is None:
         return front, ()
@@ -197,7 +197,7 @@ def _hear_store(
 
 
 def hear_fence(front: Frontend, fenced: Fenced) -> Stepped:
-    """Pass a replica's end to each job that is closing the segment."""
+    """[TGT-18] Pass a replica's end to each job that is closing the segment."""
     sends: Sends = ()
     for request in sorted(front.jobs):
         job = front.jobs[request]
@@ -215,7 +215,7 @@ def hear_fence(front: Frontend, fenced: Fenced) -> Stepped:
 
 
 def tick(front: Frontend, suspects: frozenset[Broker]) -> Stepped:
-    """Forget the views, give up on what has taken too long, and let each other job ask again."""
+    """[TGT-45] Forget the views, give up on what has taken too long, and let each job ask again."""
     front = replace(front, suspects=suspects, views=Map())
     sends: Sends = ()
     for request in sorted(front.jobs):

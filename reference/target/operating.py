@@ -8,7 +8,7 @@ from malachi_model.spec.replies import NoSuchRange, NoSuchTopic, Ok
 
 
 def command(job: Job, wanted: TopicCommand, view: Topic) -> Wait:
-    """Close a head that a command has retired, or else send the command for this version.
+    """[TGT-43] Close a head that a command has retired, or else send the command for this version.
 
     The vnode replies with views until the command is applied and no such head is left.
     """
@@ -19,7 +19,7 @@ def command(job: Job, wanted: TopicCommand, view: Topic) -> Wait:
 
 
 def roll(job: Job, wanted: Roll, view: Topic) -> Wait | Result:
-    """Close the head that the range has in the job's first view, and no later one."""
+    """[TGT-44] Close the head that the range has in the job's first view, and no later one."""
     if job.segment is None:
         if wanted.range_id not in view.metadata.ranges:
             return NoSuchRange()
@@ -32,5 +32,5 @@ def roll(job: Job, wanted: Roll, view: Topic) -> Wait | Result:
 
 
 def describe(view: Topic) -> Result:
-    """List the ranges of a topic."""
+    """[TGT-21] List the ranges of a topic."""
     return Ranges(ranges_of(view.metadata, view.name)) if view.exists else NoSuchTopic()

@@ -11,7 +11,7 @@ from malachi_model.spec.vocabulary import Broker, SegmentId
 def choose_brokers(
     settings: Settings, policy: Policy, segment_id: SegmentId, suspects: Collection[Broker]
 ) -> tuple[Broker, ...] | InsufficientDomains:
-    """Choose the brokers of a new segment; the first is its primary.
+    """[TGT-23] Choose the brokers of a new segment; the first is its primary.
 
     Each choice prefers a broker that is not suspected, then a new domain, then the segment's
     ranking. Suspected brokers fill the set if need be: with a smaller set, a single disk could
@@ -42,7 +42,7 @@ def best_move(
     gone: Collection[Disk],
     live: Collection[Disk],
 ) -> tuple[Disk, Disk] | None:
-    """Return the replica to replace and the disk to replace it by, or None if no move helps.
+    """[TGT-48] Return the replica to replace and its new disk, or None if no move helps.
 
     A move helps if it replaces a disk that is gone, or else if the segment then spans more domains.
     """

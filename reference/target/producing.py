@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import Broker, Offset, Placement
 
 
 def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
-    """Ask the vnode for a head, or for news of the segment that may have the batch."""
+    """[TGT-37] Ask the vnode for a head, or for news of the segment that may have the batch."""
     if job.segment is not None:
         return Wait(job, to_vnode=Fetch(job.request, produce.topic))
     key = produce.records[0].key
@@ -31,7 +31,7 @@ def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
 
 
 def proceed(job: Job, produce: Produce, view: Topic, suspects: frozenset[Broker]) -> Wait | Result:
-    """Take the next step with a view, which may be old: a fenced head acknowledges nothing."""
+    """[TGT-38] Take the next step with a view. It may be old: a fenced head confirms nothing."""
     if job.segment is not None:
         return _follow_up(job, produce, job.segment, view)
     range_id = view.range_for(produce.records[0].key)
@@ -45,7 +45,7 @@ def proceed(job: Job, produce: Produce, view: Topic, suspects: frozenset[Broker]
 
 
 def _follow_up(job: Job, produce: Produce, sent_to: Segment, view: Topic) -> Wait | Result:
-    """Find out what became of the batch in the segment that it was sent to."""
+    """[TGT-39] Find out what became of the batch in the segment that it was sent to."""
     if view.has_expired(sent_to.id):
         # Consumers may have got the batch from that segment, so it must not be sent again.
         return Unavailable()
@@ -68,11 +68,11 @@ def _append(job: Job, produce: Produce, head: Segment) -> Wait:
 
 
 def acknowledge(produce: Produce, stored: Stored) -> Placement:
-    """Return the offsets of a batch that a majority has stored."""
+    """[TGT-38] Return the offsets of a batch that a majority has stored."""
     last = stored.offset + len(produce.records) - 1
     return Placement(stored.segment_id.range_id, Offset(stored.offset), Offset(last))
 
 
 def leave_segment(job: Job, produce: Produce, absent: Absent, suspects: frozenset[Broker]) -> Wait:
-    """Look for another head, now that the batch is known not to be in this segment."""
+    """[TGT-39] Look for another head, now that the batch is known not to be in this segment."""
     return ask(replace(job, segment=None, given_up=absent.segment_id), produce, suspects)

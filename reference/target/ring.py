@@ -27,7 +27,7 @@ def routed(settings: Settings, ring: Ring, message: Routed) -> Send:
 
 
 def owner_of(settings: Settings, ring: Ring, subject: TopicName | AddVnode) -> VnodeId:
-    """Return the first vnode at or after a name's hash, or a new vnode's token, on the ring."""
+    """[TGT-20] Return the first vnode at or after a name's hash, or a new vnode's token."""
     size = 1 << RING_BITS
     if isinstance(subject, AddVnode):
         position = settings.tokens[subject.vnode]
@@ -37,7 +37,7 @@ def owner_of(settings: Settings, ring: Ring, subject: TopicName | AddVnode) -> V
 
 
 def subject_of(message: Routed) -> TopicName | AddVnode:
-    """Return what a message is routed by."""
+    """[TGT-20] Return what a message is routed by."""
     match message:
         case Fetch() | OpenSegment():
             return message.topic

@@ -136,7 +136,7 @@ def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noq
 
 
 def start(store: Store, fresh_id: int) -> Store:
-    """Format a blank disk, and fence every open copy."""
+    """[TGT-1, TGT-2] Format a blank disk, and fence every open copy."""
     if store.disk.id == BLANK:
         # Under its old id, a blank store would answer a fence with an empty copy, and a segment
         # could be sealed below a record that the lost disk had helped to acknowledge.
@@ -155,7 +155,7 @@ def start(store: Store, fresh_id: int) -> Store:
 
 
 def append(store: Store, frontend: Address, message: Append) -> Stepped:
-    """As the primary, store a batch once, and answer when a majority has it."""
+    """[TGT-3, TGT-4, TGT-5] As the primary, store a batch once, and answer when it is safe."""
     request, segment = message.request, message.segment
     copy = _copy_of(store, segment)
     if segment.primary != store.disk or not copy.is_sound:
@@ -189,7 +189,7 @@ def append(store: Store, frontend: Address, message: Append) -> Stepped:
 
 
 def _unconfirmed_tails(segment: Segment, copy: Copy, lead: Lead) -> Sends:
-    """Send each follower all that it has not confirmed, so that a lost message leaves no gap."""
+    """[TGT-6] Send each follower all that it has not confirmed, so that no gap can arise."""
     sends = []
     for follower in segment.replicas[1:]:
         held = lead.held.get(follower, segment.start)
@@ -200,7 +200,7 @@ def _unconfirmed_tails(segment: Segment, copy: Copy, lead: Lead) -> Sends:
 
 
 def replicate(store: Store, message: Replicate) -> Stepped:
-    """As a follower, store the primary's records, and confirm them."""
+    """[TGT-7] As a follower, store the primary's records, and confirm them."""
     segment = message.segment
     copy = _copy_of(store, segment)
     if store.disk not in segment.replicas:
@@ -217,7 +217,7 @@ def replicate(store: Store, message: Replicate) -> Stepped:
 
 
 def count_follower(store: Store, message: Holds) -> Stepped:
-    """As the primary, note what a follower has, and acknowledge what a majority now has."""
+    """[TGT-8] As the primary, note what a follower has, and acknowledge what a majority now has."""
     segment = message.segment
     lead = store.leads.get(segment.id)
     if lead is None:
@@ -237,7 +237,7 @@ def _answer_waiters(store: Store, segment: Segment, lead: Lead) -> Stepped:
 
 
 def committed_end(segment: Segment, copy: Copy, lead: Lead) -> int:
-    """Return the offset below which the primary knows each record to be on a majority."""
+    """[TGT-8] Return the offset below which the primary knows each record to be on a majority."""
     followers = [lead.held.get(disk, segment.start) for disk in segment.replicas[1:]]
     return sorted([copy.span.end, *followers], reverse=True)[segment.majority - 1]
 
@@ -246,7 +246,7 @@ def committed_end(segment: Segment, copy: Copy, lead: Lead) -> int:
 
 
 def fence(store: Store, asker: Address, segment: Segment) -> Stepped:
-    """Stop confirming records of a head, and say where the copy ends."""
+    """[TGT-9] Stop confirming records of a head, and say where the copy ends."""
     copy = _copy_of(store, segment)
     if store.disk not in segment.replicas or not copy.is_sound:
         # It cannot know what it has confirmed. Its short end could seal acknowledged records out.
@@ -257,7 +257,7 @@ def fence(store: Store, asker: Address, segment: Segment) -> Stepped:
 
 
 def send_tail(store: Store, asker: Address, message: SendTail) -> Sends:
-    """Send another broker the records that its copy lacks."""
+    """[TGT-10] Send another broker the records that its copy lacks."""
     segment = message.segment
     copy = _copy_of(store, segment)
     end = copy.span.end if segment.seal is None else segment.seal.end
@@ -269,7 +269,7 @@ def send_tail(store: Store, asker: Address, message: SendTail) -> Sends:
 
 
 def write_back(store: Store, message: Tail) -> Stepped:
-    """Add the tail of a head to a fenced copy, and report its new end."""
+    """[TGT-11] Add the tail of a head to a fenced copy, and report its new end."""
     segment = message.segment
     copy = _copy_of(store, segment)
     if copy.status is not Status.FENCED:
@@ -284,7 +284,7 @@ def write_back(store: Store, message: Tail) -> Stepped:
 
 
 def heal(store: Store, message: Tail) -> Stepped:
-    """Make a whole copy of a sealed segment, also in the place of a damaged or removed one."""
+    """[TGT-12] Make a whole copy of a sealed segment, also over a damaged or removed one."""
     segment = message.segment
     copy = _copy_of(store, segment)
     if copy.span.end < message.span.start:
@@ -298,7 +298,7 @@ def heal(store: Store, message: Tail) -> Stepped:
 
 
 def inventory(store: Store) -> Inventory:
-    """List the copies on the disk."""
+    """[TGT-17] List the copies on the disk."""
     reports = {
         segment_id: CopyReport(copy.status, copy.span.end, copy.size, copy.move)
         for segment_id, copy in store.copies.items()
@@ -308,7 +308,7 @@ def inventory(store: Store) -> Inventory:
 
 
 def remove(store: Store, message: Remove) -> Stepped:
-    """Delete a copy, unless healing has made it for a move that the sender had not seen."""
+    """[TGT-13] Delete a copy, unless it was healed for a move that the sender had not seen."""
     copy = store.copies.get(message.segment_id)
     if copy is not None and message.moves is not None and copy.move > message.moves:
         # The order is older than the copy. The vnode may list this disk by now, or soon.
@@ -317,7 +317,7 @@ def remove(store: Store, message: Remove) -> Stepped:
 
 
 def _discard(store: Store, segment_id: SegmentId, status: Status) -> Stepped:
-    """Drop a copy's records, but remember that there was a copy.
+    """[TGT-14] Drop a copy's records, but remember that there was a copy.
 
     A store that forgot it would take a late batch as the first of a new copy, and could confirm it
     although it had been fenced.
@@ -329,7 +329,7 @@ def _discard(store: Store, segment_id: SegmentId, status: Status) -> Stepped:
 
 
 def _close(store: Store, segment_id: SegmentId, copy: Copy) -> Stepped:
-    """Write a copy that is no longer open. A primary tells the frontends that wait for it."""
+    """[TGT-9] Write a copy that is no longer open. A primary tells the frontends that wait."""
     store = _with_copy(store, segment_id, copy)
     lead = store.leads.get(segment_id)
     if lead is None:
@@ -344,7 +344,7 @@ def _close(store: Store, segment_id: SegmentId, copy: Copy) -> Stepped:
 
 
 def read(store: Store, frontend: Address, message: Read) -> Sends:
-    """Serve records that can no longer be sealed out of the segment."""
+    """[TGT-15] Serve records that can no longer be sealed out of the segment."""
     request, segment = message.request, message.segment
     copy = _copy_of(store, segment)
     if segment.seal is not None:
@@ -364,7 +364,7 @@ def read(store: Store, frontend: Address, message: Read) -> Sends:
 
 
 def locate(store: Store, frontend: Address, message: Locate) -> Sends:
-    """Say whether a batch is part of a sealed segment."""
+    """[TGT-16] Say whether a batch is part of a sealed segment."""
     request, segment = message.request, message.segment
     assert segment.seal is not None
     copy = _copy_of(store, segment)

@@ -14,7 +14,7 @@ from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, Sequence
 
 
 def apply(topic: Topic, command: TopicCommand) -> tuple[Topic, Result]:
-    """Apply or refuse an operator's command, by the rules of the documented control plane.
+    """[TGT-28, TGT-29] Apply or refuse a command, by the rules of the documented control plane.
 
     A range is retired at once, even if it has a head. If the command waited for the seal, producers
     could open a new head each time, and it would never succeed.
@@ -33,7 +33,7 @@ def apply(topic: Topic, command: TopicCommand) -> tuple[Topic, Result]:
 
 
 def _with_root(created: controlplane.Metadata, root: RangeId) -> controlplane.Metadata:
-    """Give the only range of a new topic another id, from which later ranges count on."""
+    """[TGT-29] Give the only range of a new topic another id, from which later ranges count on."""
     (block,) = created.ranges.values()
     listed = replace(created.topics[root.topic], next_range_seq=Sequence(root.seq + 1))
     return replace(created, topics=Map({root.topic: listed}), ranges=Map({root: block}))
@@ -47,7 +47,7 @@ def open_segment(
     suspects: Collection[Broker],
     now: int,
 ) -> Topic | Refusal:
-    """Give the range of a key a head, at its edge, unless a head is in the way."""
+    """[TGT-22] Give the range of a key a head, at its edge, unless a head is in the way."""
     range_id = topic.range_for(key)
     if range_id is None:
         return RangeSealed() if topic.exists else NoSuchTopic()
@@ -65,7 +65,7 @@ def open_segment(
 
 
 def record_seal(topic: Topic, message: RecordSeal, now: int) -> Topic:
-    """Seal a head."""
+    """[TGT-25] Seal a head."""
     segment = topic.segment(message.segment_id)
     if segment is None or segment.seal is not None:
         # Two nodes that close one head can find different ends, and each is safe. The first one
@@ -75,7 +75,7 @@ def record_seal(topic: Topic, message: RecordSeal, now: int) -> Topic:
 
 
 def move_replica(topic: Topic, message: MoveReplica) -> Topic:
-    """List a healed copy of a sealed segment in the place of another."""
+    """[TGT-26] List a healed copy of a sealed segment in the place of another."""
     segment = topic.segment(message.segment_id)
     if segment is None or segment.moves != message.moves:
         # Another move came first. Since then, the sweep has been free to delete the new copy.
@@ -85,7 +85,7 @@ def move_replica(topic: Topic, message: MoveReplica) -> Topic:
 
 
 def expire(topic: Topic, segment_id: SegmentId) -> Topic:
-    """Stop listing a sealed segment and all before it. The sweep deletes their copies later."""
+    """[TGT-27] Stop listing a sealed segment and all before it. The sweep deletes the copies."""
     last = topic.segment(segment_id)
     if last is None:
         return topic

@@ -104,7 +104,7 @@ def _receive(vnode: Vnode, sender: Address, message: ToVnode, now: int) -> Stepp
 
 
 def serve(vnode: Vnode, sender: Address, message: Routed, now: int) -> Stepped:
-    """Answer a message if this vnode owns its subject, and otherwise correct the sender's ring."""
+    """[TGT-20, TGT-21, TGT-34] Answer a message if this vnode owns its subject, or redirect it."""
     subject = subject_of(message)
     request = None if isinstance(message, MoveReplica | Expire) else message.request
     if not vnode.ring:
@@ -156,7 +156,7 @@ def _decide(vnode: Vnode, entry: Entry, message: Routed, now: int) -> Answered: 
 
 
 def operate(entry: Entry, message: Operate) -> Answered:
-    """Apply an operator's command once, and confirm it when the heads that it retired are sealed.
+    """[TGT-30, TGT-31] Apply a command once, and confirm it when its retired heads are sealed.
 
     Until then the reply is a view, from which the frontend sees what it has to do first.
     """
@@ -181,7 +181,7 @@ def operate(entry: Entry, message: Operate) -> Answered:
 
 
 def commit(entry: Entry, request: RequestId, operation: Commit) -> Answered:
-    """Raise the position of a group in a range."""
+    """[TGT-32] Raise the position of a group in a range."""
     if not _is_new(entry, request):
         return entry, _recall(entry, request)
     result: Result = NoSuchRange()
@@ -194,7 +194,7 @@ def commit(entry: Entry, request: RequestId, operation: Commit) -> Answered:
 
 
 def committed(entry: Entry, operation: GetCommitted) -> Result:
-    """Return the position of a group in a range."""
+    """[TGT-32] Return the position of a group in a range."""
     if operation.range_id not in entry.topic.metadata.ranges:
         return NoSuchRange()
     return Committed(entry.positions.get((operation.group, operation.range_id)))
@@ -206,7 +206,7 @@ def _is_new(entry: Entry, request: RequestId) -> bool:
 
 
 def _remember(entry: Entry, request: RequestId, result: Result) -> Entry:
-    """Keep a result, also a refusal: a repeated message must not succeed after the client's no."""
+    """[TGT-30] Keep a result, also a refusal: a repeated message must not succeed after a no."""
     return replace(entry, decided=entry.decided.set(request.client, (request.number, result)))
 
 
@@ -220,7 +220,7 @@ def _recall(entry: Entry, request: RequestId) -> Decided | None:
 
 
 def list_topics(vnode: Vnode, coordinator: Address, ring: Ring) -> Sends:
-    """Send a view of each topic, and the ring if the coordinator lacks a vnode."""
+    """[TGT-21] Send a view of each topic, and the ring if the coordinator lacks a vnode."""
     topics_here = [vnode.entries[name].topic for name in sorted(vnode.entries)]
     sends = [Send(coordinator, View(None, topic)) for topic in topics_here]
     if not vnode.ring <= ring:
@@ -229,7 +229,7 @@ def list_topics(vnode: Vnode, coordinator: Address, ring: Ring) -> Sends:
 
 
 def note_disk(vnode: Vnode, message: Formatted) -> Vnode:
-    """List a broker's new disk for the segments that open from now on."""
+    """[TGT-24] List a broker's new disk for the segments that open from now on."""
     if vnode.disks.get(message.old.broker) != message.old:
         # A late report could otherwise bring back a disk that has been lost since.
         return vnode
@@ -240,7 +240,7 @@ def note_disk(vnode: Vnode, message: Formatted) -> Vnode:
 
 
 def split(vnode: Vnode, frontend: Address, request: RequestId, new: VnodeId) -> Stepped:
-    """Give up the names that a new vnode owns, and hand them over.
+    """[TGT-33] Give up the names that a new vnode owns, and hand them over.
 
     The ring changes and the names leave in one step, so no name ever has two owners. The request
     is sent on to the new vnode, which confirms it once it has joined.
@@ -261,7 +261,7 @@ def split(vnode: Vnode, frontend: Address, request: RequestId, new: VnodeId) -> 
 
 
 def join(vnode: Vnode, source: Address, handover: Handover) -> Stepped:
-    """Take over the names of a handover, and let the requests that came before it ask again."""
+    """[TGT-34] Take over the names of a handover, and let the early requests ask again."""
     confirmation = Send(source, Joined())
     if vnode.ring:
         # A repeated handover would undo all that has happened since the first.

@@ -49,7 +49,7 @@ from malachi_model.spec.vocabulary import Offset, Page, Placement, Range, RangeI
 
 
 def a_producer_is_told_where_its_records_are(truth: Truth, call: Call) -> str | None:
-    """An acknowledged batch is where its producer is told, in the range of its key."""
+    """[TGT-38] An acknowledged batch is where its producer is told, in the range of its key."""
     produce, placed = call.operation, call.result
     if not isinstance(produce, Produce) or not isinstance(placed, Placement):
         return None
@@ -70,7 +70,7 @@ def a_producer_is_told_where_its_records_are(truth: Truth, call: Call) -> str | 
 
 
 def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
-    """A page has each record of its keys that its cursor passes, in order, or a skip for it."""
+    """[TGT-42] A page has, in order, each record of its keys that its cursor passes, or a skip."""
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return None
@@ -100,7 +100,7 @@ def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
 
 
 def no_cursor_leaves_a_range_that_takes_records(truth: Truth, call: Call) -> str | None:
-    """A cursor leaves an ancestor only after its last seal, and never leaves the range itself."""
+    """[TGT-41] A cursor leaves an ancestor only after its last seal, and never the range itself."""
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return None
@@ -112,7 +112,7 @@ def no_cursor_leaves_a_range_that_takes_records(truth: Truth, call: Call) -> str
 
 
 def no_loss_is_told_that_did_not_happen(truth: Truth, call: Call) -> str | None:
-    """A skip names only offsets that have expired."""
+    """[TGT-40] A skip names only offsets that have expired."""
     for skip in call.result.skips if isinstance(call.result, Page) else ():
         count = skip.offsets or 0
         if count < 1 or skip.from_offset + count > truth.log(skip.source_range_id).start:
@@ -121,7 +121,7 @@ def no_loss_is_told_that_did_not_happen(truth: Truth, call: Call) -> str | None:
 
 
 def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) -> str | None:
-    """A page is empty only at the end of all that was acknowledged, served or sealed before."""
+    """[TGT-15] A page is empty only at the end of all that was acknowledged, served or sealed."""
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page) or page.records:
         return None
@@ -134,7 +134,7 @@ def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) 
 
 
 def no_consumer_gets_more_than_it_asked_for(_truth: Truth, call: Call) -> str | None:
-    """A page has at most as many records as were asked for."""
+    """[TGT-15] A page has at most as many records as were asked for."""
     consume, page = call.operation, call.result
     if isinstance(consume, Consume) and isinstance(page, Page):
         is_too_long = len(page.records) > consume.max_records
@@ -143,7 +143,7 @@ def no_consumer_gets_more_than_it_asked_for(_truth: Truth, call: Call) -> str | 
 
 
 def a_wrong_request_is_refused(truth: Truth, call: Call) -> str | None:
-    """A request is refused for its arguments if they are wrong, and only then."""
+    """[TGT-36] A request is refused for its arguments if they are wrong, and only then."""
     is_refused = isinstance(call.result, InvalidArgument | NoVnode)
     if isinstance(call.result, Unavailable) or is_refused == _is_wrong(truth, call.operation):
         return None
@@ -165,7 +165,7 @@ def _is_wrong(truth: Truth, operation: Operation) -> bool:
 
 
 def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | None:
-    """What a client is told of topics, ranges and positions was so at some time in its request."""
+    """[TGT-37] What a client is told of topics, ranges and positions was so during its request."""
     if isinstance(call.result, Unavailable) or _is_wrong(truth, call.operation):
         return None
     if isinstance(call.operation, AddVnode):
@@ -230,7 +230,7 @@ def _has_succeeded(truth: Truth, call: Call) -> bool:
 
 
 def a_refused_request_has_no_effect(truth: Truth, call: Call) -> str | None:
-    """A request that is refused for certain has stored no record and changed no topic."""
+    """[TGT-37] A request that is refused for certain has stored no record and changed no topic."""
     name = name_of(call.operation)
     if not isinstance(call.result, Refusal) or not call.result.is_definite or name is None:
         return None
@@ -242,7 +242,7 @@ def a_refused_request_has_no_effect(truth: Truth, call: Call) -> str | None:
 
 
 def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> str | None:
-    """A roll or a command is confirmed only when the heads that it ends are sealed."""
+    """[TGT-31, TGT-44] A roll or a command is confirmed only when the heads it ends are sealed."""
     if isinstance(call.result, Refusal):
         return None
     heads = []

@@ -9,14 +9,14 @@ from malachi_model.reference.target.values import Segment
 
 
 def no_acknowledged_record_is_lost(truth: Truth, segment: Segment) -> str | None:
-    """An acknowledged or served record is on a majority of its listed disks; lost ones count."""
+    """[TGT-8] An acknowledged or served record is on a majority of its disks; lost ones count."""
     promised = truth.promised.get(segment.id.range_id, 0)
     end = promised if segment.seal is None else min(promised, segment.seal.end)
     return _too_few_holders(truth, segment, end)
 
 
 def a_sealed_segment_is_on_a_majority(truth: Truth, segment: Segment) -> str | None:
-    """A sealed segment is whole on a majority of its listed disks; lost ones count."""
+    """[TGT-18] A sealed segment is whole on a majority of its listed disks; lost ones count."""
     return None if segment.seal is None else _too_few_holders(truth, segment, segment.seal.end)
 
 
@@ -35,7 +35,7 @@ def _too_few_holders(truth: Truth, segment: Segment, end: int) -> str | None:
 
 
 def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> str | None:
-    """A range without a head ends above each record that was acknowledged or served."""
+    """[TGT-18] A range without a head ends above each record that was acknowledged or served."""
     range_id = segment.id.range_id
     log, promised = truth.log(range_id), truth.promised.get(range_id, 0)
     if log.head is not None or promised <= log.edge:
@@ -45,7 +45,7 @@ def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> 
 
 
 def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
-    """Each copy of a segment is a prefix of what was first stored in it."""
+    """[TGT-3] Each copy of a segment is a prefix of what was first stored in it."""
     written = truth.written.get(segment.id)
     if written is None:
         return None

@@ -55,7 +55,7 @@ def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, L
 
 
 def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
-    """A range's segments follow each other without gap or overlap, and no id ever returns."""
+    """[TGT-22, TGT-29] A range's segments leave no gap and do not overlap, and no id returns."""
     before, after = change.before.topic, change.after.topic
     for range_id, old, new in _changed_logs(before, after):
         end: int | None = new.start
@@ -78,7 +78,7 @@ def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
 
 
 def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
-    """A seal never changes. It has the size of the records below it, and the vnode's time."""
+    """[TGT-25] A seal never changes. It has the size of its records, and the vnode's time."""
     for was, segment in change.segments:
         name = segment_name(segment.id)
         if was is not None and was.seal is not None:
@@ -94,7 +94,7 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
 
 
 def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> str | None:
-    """A segment lists the configured number of brokers, in the domains that a hard policy asks."""
+    """[TGT-23] A segment has the configured number of brokers, in the domains of a hard policy."""
     settings = truth.settings
     for was, segment in change.segments:
         name, brokers = segment_name(segment.id), {disk.broker for disk in segment.replicas}
@@ -132,7 +132,7 @@ def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
 
 
 def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change) -> str | None:
-    """Only an active range gets a head, and only when no earlier range of its keys has one."""
+    """[TGT-22] Only an active range gets a head, and only when none of its ancestors has one."""
     topic = change.after.topic
     for was, segment in change.segments:
         if was is not None:
@@ -151,7 +151,7 @@ def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change)
 
 
 def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | None:
-    """A segment goes only after its seal, and if it was over a limit or its topic is deleted."""
+    """[TGT-50] Only a sealed segment expires, and only over a limit or with its deleted topic."""
     for segment in change.after.expired[len(change.before.expired) :]:
         history = truth.history(change.after.topic.name)
         if segment.seal is None or not any(
@@ -177,7 +177,7 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
 
 
 def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
-    """The sealed segments have each batch whole and once, and none that was refused."""
+    """[TGT-39] The sealed segments have each batch whole and once, and none that was refused."""
     for was, segment in change.segments:
         if segment.seal is None or (was is not None and was.seal is not None):
             continue
@@ -205,7 +205,7 @@ def count_in_log(truth: Truth, name: TopicName, request: RequestId) -> int:
 
 
 def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | None:
-    """A segment was below the limit of its size when it took its last batch."""
+    """[TGT-5] A segment was below the limit of its size when it took its last batch."""
     for was, segment in change.segments:
         if segment.seal is not None and was is not None and was.seal is None:
             content = truth.content(segment)
@@ -217,7 +217,7 @@ def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | Non
 
 
 def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> str | None:
-    """Each change of a topic is what the command of a request asks for."""
+    """[TGT-28] Each change of a topic is what the command of a request asks for."""
     before, after = change.before.topic, change.after.topic
     if after.metadata == before.metadata:
         return None
@@ -235,7 +235,7 @@ def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> s
 
 
 def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> str | None:
-    """A command is applied once. After its request has ended, no other command may come first."""
+    """[TGT-30] A command is applied once, and never after one that came after its request ended."""
     cause = change.after.cause
     if not isinstance(cause, Operate):
         return None
@@ -258,7 +258,7 @@ def is_applied(listing: Listing, request: RequestId) -> bool:
 
 
 def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | None:
-    """A position changes only upward, by a commit that is not refused, or goes with its topic."""
+    """[TGT-32] A position only rises, by a commit that is not refused, or goes with its topic."""
     before, after = change.before.positions, change.after.positions
     cause = change.after.cause
     if after == before or (not change.after.topic.exists and after == Map()):

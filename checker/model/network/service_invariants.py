@@ -40,7 +40,7 @@ def is_service_due(truth: Truth, live: frozenset[Broker]) -> bool:
 
 
 def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None:
-    """A request is answered, not with "unavailable", and refused a place only if there is none."""
+    """[TGT-45] A request is answered, not with "unavailable", and gets a place if there is one."""
     call, live = answered
     name = request_name(call.request)
     if call.result is None:
@@ -60,7 +60,7 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
 
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
-    """Where there is a broker for it, each copy is sound, whole, and where the policy wants it."""
+    """[TGT-49] Given a broker for it, each copy is sound, whole, and where the policy wants it."""
     for segment in _listed(truth, backlog):
         name = segment_name(segment.id)
         for disk in segment.replicas:
@@ -95,7 +95,7 @@ def _misplaced(
 
 
 def every_head_is_closed_in_time(truth: Truth, backlog: Backlog) -> str | None:
-    """No head stays open that is full or old, has a dead primary, or belongs to a retired range."""
+    """[TGT-47] No head stays open that is full or old, has a dead primary, or a retired range."""
     for segment in _listed(truth, backlog):
         if segment.seal is None and (
             _is_due_to_roll(truth, segment, backlog.now)
@@ -116,7 +116,7 @@ def _is_due_to_roll(truth: Truth, head: Segment, now: int) -> bool:
 
 
 def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | None:
-    """No range begins with a sealed segment that is over a limit, or whose topic is deleted."""
+    """[TGT-50] No range begins with a sealed segment over a limit, or of a deleted topic."""
     for segment in _listed(truth, backlog):
         range_id = segment.id.range_id
         topic, segments = truth.topic(range_id.topic), truth.log(range_id).segments
@@ -135,7 +135,7 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
 
 
 def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
-    """No live broker keeps records that have expired, or that a decided move has taken from it."""
+    """[TGT-51] No live broker keeps records that have expired, or that a move has taken from it."""
     for broker in sorted(backlog.live):
         store = truth.stores[broker]
         for segment_id, copy in store.copies.items():
@@ -150,7 +150,7 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
 
 
 def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str | None:
-    """Without faults, a head is sealed only if it is full, old, rolled, retired or misplaced."""
+    """[TGT-47] Without faults, only a full, old, rolled, retired or misplaced head is sealed."""
     if segment.seal is None or _is_due_to_roll(truth, segment, segment.seal.sealed_at):
         return None
     range_id = segment.id.range_id
