@@ -159,7 +159,7 @@ class Drawer:
         dice = self.dice
         if dice.chance(0.1):
             self._serve(busy_rounds=dice.randint(2, 5))
-        elif self.layout.settings.replicas > 2 and dice.chance(0.2):  # noqa: PLR2004 - one may go
+        elif self.layout.settings.replicas > 2 and dice.chance(0.3):  # noqa: PLR2004 - one may go
             # Disks are lost one after the other, with healing in between.
             for _ in range(dice.choice((2, 2, 2, 3))):
                 self._play_faults(dice.randint(40, 100), loses_disk=True)
@@ -178,7 +178,7 @@ class Drawer:
         """Play a phase with faults. At its end all nodes run, but for dead brokers."""
         dice, mix = self.dice, self.mix
         self._arrivals.clear()
-        loss_at = dice.randrange(steps // 3, steps) if loses_disk else None
+        loss_at = dice.randrange(steps // 2, steps) if loses_disk else None
         for count in range(steps):
             self._step += 1
             self._restart_due()

@@ -39,7 +39,7 @@ RACES: Mapping[str, str] = {
     "repeated-batch": "a primary gets a batch again",
     "located-batch": "a frontend looks for its batch in a sealed segment",
     "late-move": "a move arrives after another one",
-    "late-removal": "an order to remove a copy arrives after healing has made it again",
+    "late-removal": "an order to remove a copy arrives when its disk is listed",
     "late-command": "a command arrives for an older version of its topic",
     "stale-ring": "a request is sent to a vnode that has given its topic away",
     "early-request": "a request reaches a new vnode before the handover",
@@ -66,7 +66,7 @@ class Races:
             if not isinstance(played.action, Deliver) and self._do_failovers_overlap():
                 self.reached.add("two-failovers")
         elif isinstance(before, Store) and message is not None:
-            self.reached.update(_at_store(before, message))
+            self.reached.update(_at_store(self.truth, before, message))
         elif isinstance(before, Vnode) and message is not None:
             self.reached.update(_at_vnode(before, message))
             if before.ring and any(
@@ -99,7 +99,7 @@ class Races:
                 yield "too-many-lost"
 
 
-def _at_store(store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
+def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
     match message:
         case Append(request, segment) if (copy := store.copies.get(segment.id)) is not None:
             if copy.status is Status.REMOVED:
@@ -116,7 +116,8 @@ def _at_store(store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - 
         case Locate():
             yield "located-batch"
         case Remove(segment_id, int(moves)) if (copy := store.copies.get(segment_id)) is not None:
-            if copy.move > moves:
+            listed = truth.topic(segment_id.range_id.topic).segment(segment_id)
+            if listed is not None and store.disk in listed.replicas and copy.move > moves:
                 yield "late-removal"
         case _:
             return

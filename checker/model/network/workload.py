@@ -78,6 +78,8 @@ class Workload:
         name = self.names[0] if self._chance(0.7) else dice.choice(self.names)
         if not self.truth.topic(name).exists and self._chance(0.6):
             return CreateTopic(name, dice.randint(1, 3))
+        if self.truth.topic(name).range_for(None) is None and self._chance(0.3):
+            return DeleteTopic(name)  # a sealed topic would leave the rest of the run idle
         match dice.choices(self.kinds, self.weights)[0]:
             case "produce":
                 return self.produce(request, name)

@@ -1,0 +1,133 @@
+"""Writes what the clients of the target protocol saw as a history, for the judge of histories."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import Any
+
+from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.truth import range_name
+from malachi_model.checker.observe.histories.native import FORMAT
+from malachi_model.reference.target.messages import (
+    Commit,
+    Committed,
+    Consume,
+    GetCommitted,
+    Produce,
+    Response,
+    Result,
+)
+from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.spec.replies import Refusal
+from malachi_model.spec.vocabulary import ConsumeCursor, Cursor, Page, Placement, RangeId, Record
+
+Line = dict[str, Any]
+
+
+def history_of(
+    events: Iterable[Ask | Response],
+    root_of: Callable[[RangeId], RangeId],
+    final_readers: Collection[Address] = (),
+) -> list[Line]:
+    """Return the lines of a `malachi-history/1`, with its header and footer.
+
+    `root_of` gives the first range of a range's topic, since a topic that is created again is
+    another topic. The pages of `final_readers` belong to final readings.
+    """
+    writer = _Writer(list(events), root_of, final_readers)
+    lines = list(writer.lines())
+    return [{"format": FORMAT}, *lines, {"footer": {"events": len(lines)}}]
+
+
+class _Writer:
+    def __init__(
+        self,
+        events: list[Ask | Response],
+        root_of: Callable[[RangeId], RangeId],
+        final_readers: Collection[Address],
+    ) -> None:
+        self.events = events
+        self.root_of = root_of
+        self.final_readers = final_readers
+        self.results = {each.request: each.result for each in events if isinstance(each, Response)}
+        self.roots = {
+            root_of(each.operation.range_id)
+            for each in events
+            if isinstance(each, Ask) and isinstance(each.operation, Consume)
+        }
+        self.open: dict[RequestId, tuple[Ask, range]] = {}
+        """Each request that has begun, with the numbers that it has in the history."""
+        self.count = 0
+        self.highest: dict[tuple[str, RangeId], Cursor] = {}
+        """The highest position that each group has tried to commit in each range."""
+
+    def lines(self) -> Iterator[Line]:
+        for event in self.events:
+            if isinstance(event, Ask):
+                calls = self._calls(event)
+                numbers = range(self.count, self.count + len(calls))
+                self.open[event.request], self.count = (event, numbers), numbers.stop
+                who = {"client": event.request.client, "frontend": event.frontend}
+                for number, call in zip(numbers, calls, strict=True):
+                    yield {"invoke": number, **who, **call}
+            else:
+                ask, numbers = self.open.pop(event.request)
+                for number in numbers:
+                    yield self._end(number, ask, event.result)
+
+    def _calls(self, ask: Ask) -> list[Line]:
+        """Return the calls of a history that a request stands for: none for an operator's."""
+        match ask.operation:
+            case Produce(name, records) if records:
+                result = self.results.get(ask.request)
+                # Without an acknowledgement, the batch may be in any topic that has had the name.
+                roots = sorted(root for root in self.roots if root.topic == name)
+                if isinstance(result, Placement):
+                    roots = [self.root_of(result.range_id)]
+                sent = [_record(each) for each in records]
+                return [{"op": "produce", "topic": _name(root), "records": sent} for root in roots]
+            case Consume(range_id, cursor):
+                is_final = ask.request.client in self.final_readers
+                asked = {"from": _cursor(cursor), "final": is_final}
+                return [{"op": "consume", **self._stream(range_id), **asked}]
+            case Commit(group, range_id, cursor):
+                key = (group, range_id)
+                self.highest[key] = max(cursor, self.highest.get(key, cursor))
+                asked = {"group": group, "cursor": _cursor(cursor)}
+                return [{"op": "commit", **self._stream(range_id), **asked}]
+            case GetCommitted(group, range_id):
+                return [{"op": "committed", **self._stream(range_id), "group": group}]
+            case _:
+                return []
+
+    def _stream(self, range_id: RangeId) -> Line:
+        return {"topic": _name(self.root_of(range_id)), "stream": range_name(range_id)}
+
+    def _end(self, number: int, ask: Ask, result: Result) -> Line:
+        operation = ask.operation
+        match result:
+            case Refusal():
+                return {"fail" if result.is_definite else "lost": number}
+            case Page(records, cursor, skips):
+                skipped = sum(skip.offsets or 0 for skip in skips)
+                page = {"records": [_record(each) for each in records], "cursor": _cursor(cursor)}
+                return {"ok": number, **page, "skipped": skipped}
+            case Committed(cursor):
+                return {"ok": number, "cursor": None if cursor is None else _cursor(cursor)}
+            case _ if isinstance(operation, Commit):
+                # A commit below another one is confirmed too, but need not become the position.
+                is_highest = operation.cursor == self.highest[operation.group, operation.range_id]
+                return {"ok" if is_highest else "lost": number}
+            case _:
+                return {"ok": number}
+
+
+def _name(root: RangeId) -> str:
+    return root.topic if root.seq == 0 else f"{root.topic} (from r{root.seq})"
+
+
+def _record(record: Record) -> Line:
+    key = None if record.key is None else record.key.decode("latin-1")
+    return {"key": key, "value": record.value.decode("latin-1")}
+
+
+def _cursor(cursor: ConsumeCursor) -> str | list[int]:
+    return list(cursor) if isinstance(cursor, Cursor) else cursor
