@@ -60,6 +60,19 @@ runs:
         # Python compiles the few modules that are imported; pip would compile thousands.
         "$RUNNER_TEMP/malachi-model/bin/pip" install --quiet --disable-pip-version-check --no-compile \
           --cache-dir ~/.cache/pip --constraint "$GITHUB_ACTION_PATH/requirements.lock" "$GITHUB_ACTION_PATH"
+    # A report names the functions that were edited since the base, which a shallow clone lacks.
+    - name: Fetch the base
+      shell: bash
+      run: |
+        cd "$GITHUB_ACTION_PATH"
+        git ls-files --error-unmatch reference > /dev/null 2>&1 || cd "${GITHUB_WORKSPACE:-$OLDPWD}"
+        if [[ -f reference/__init__.py && $(git rev-parse --is-shallow-repository 2> /dev/null) == true ]]; then
+          base=${GITHUB_BASE_REF:-HEAD}
+          for commits in "$(git rev-parse HEAD)" "+${GITHUB_BASE_REF:+refs/heads/}$base:refs/remotes/origin/$base"; do
+            GIT_TERMINAL_PROMPT=0 git fetch --quiet --no-tags --depth=100 origin "$commits" ||
+              echo "::warning::the base cannot be fetched, so reports may name no edit: check out with fetch-depth: 0"
+          done
+        fi
     - name: Run
       shell: bash
       env:

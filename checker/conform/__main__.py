@@ -8,6 +8,8 @@ import sys
 
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.supervision import supervise_rules
 from malachi_model.checker.support.wording import DataFileError
 
 
@@ -19,6 +21,7 @@ def main() -> None:
     parser.add_argument("--repaired", action="store_true")
     parser.add_argument("--repairs", metavar="NAME,...", default="")
     given = parser.parse_args()
+    supervise_rules()
     try:
         chosen = REPAIRS if given.repaired else given.repairs.replace(",", " ").split()
         repairs = with_dependencies(chosen)
@@ -40,4 +43,10 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except BaseException as error:
+        if (rule := as_rule_error(error)) is None:
+            raise
+        sys.stderr.write(f"{rule}\n")
+        sys.exit(2)

@@ -10,6 +10,7 @@ from typing import Literal, Protocol
 
 from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.model.calls.terms import to_json_line
+from malachi_model.checker.support.rule_errors import as_rule_error
 
 AnswerFun = Callable[[Message], Message]
 """A function that returns the harness's answer when the adapter requests an effect.
@@ -103,6 +104,8 @@ class InProcess:
         except ChannelError:
             raise
         except Exception as error:
+            if (rule := as_rule_error(error)) is not None:
+                raise rule from error
             said = f"the adapter raised {type(error).__name__}: {error}"
             raise ChannelError("error/exit", said) from error
         if reply is None:

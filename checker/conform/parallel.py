@@ -18,6 +18,9 @@ from malachi_model.checker.conform.messages import Level
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
+from malachi_model.checker.support.errors import EndlessRuleError, RuleError
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.supervision import supervise_rules
 
 ALLOCATIONS = 500_000
 """The number of allocations between garbage collections of the youngest generation."""
@@ -158,14 +161,14 @@ def send_next(
 
 
 def receive_result(line: Connection) -> ScenarioResult:
-    """Return a worker's result. Raises its StartError, or WorkerError for any other failure."""
+    """Return a worker's result. Raises its StartError or RuleError, or else WorkerError."""
     try:
-        found: ScenarioResult | StartError | str = line.recv()
+        found: ScenarioResult | StartError | RuleError | str = line.recv()
     except (EOFError, OSError):
         raise WorkerError(ENDED) from None
     if isinstance(found, ScenarioResult):
         return found
-    if isinstance(found, StartError):
+    if isinstance(found, StartError | RuleError):
         raise found
     trouble = WorkerError(found.rstrip().rpartition("\n")[2])
     trouble.add_note(found)
@@ -177,6 +180,7 @@ def worker_loop(
 ) -> None:  # args of a process
     """Play each scenario from the connection `line` and send back its result, until it closes."""
     set_worker_signals()
+    supervise_rules()
     bench = make()
     try:
         with infrequent_gc():
@@ -191,11 +195,11 @@ def worker_loop(
 
 def try_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool
-) -> ScenarioResult | StartError | str:
-    """Play a scenario; return its result, or the StartError, or another error's traceback."""
+) -> ScenarioResult | StartError | RuleError | str:
+    """Play a scenario; return its result, a StartError or RuleError, or another's traceback."""
     try:
         return run_scenario(bench, scenario, level, shrink=shrink)
     except StartError as error:
         return error
-    except Exception:  # noqa: BLE001 # whatever it is, the other process has to tell of it
-        return traceback.format_exc()
+    except (Exception, SystemExit, EndlessRuleError) as error:  # noqa: BLE001 # the other process reports it
+        return as_rule_error(error) or traceback.format_exc()

@@ -47,6 +47,9 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.differences import differences
 from malachi_model.checker.support.differences import shown as words
+from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.supervision import supervise_rules
 from malachi_model.spec.vocabulary import Record
 
 _CACHE_IGNORES = ("Path",)  # the folder for scripts, which are only written
@@ -199,7 +202,10 @@ Done = Callable[[Plain], None]
 def prove_in_parallel(
     names: Iterable[str], asked: ProofSetup, defect: str | None, jobs: int, done: Done
 ) -> None:
-    """Prove the named obligations in `jobs` processes, and pass each result to `done`."""
+    """Prove the named obligations in `jobs` processes, and pass each result to `done`.
+
+    Raises RuleError if a rule misbehaves.
+    """
     waiting = deque(names)
     results: SimpleQueue[Plain] = SimpleQueue()
     left = len(waiting)
@@ -208,7 +214,10 @@ def prove_in_parallel(
         for worker in workers:
             worker.start()
         while left:
-            done(results.get())
+            result: Any = results.get()
+            if BROKEN_RULE in result:
+                raise RuleError(*result[BROKEN_RULE])
+            done(result)
             left -= 1
     finally:
         waiting.clear()
@@ -317,16 +326,26 @@ def main() -> None:
     """
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    supervise_rules()
+    answers, sys.stdout = sys.stdout, sys.stderr  # a rule may print
     given = json.loads(sys.argv[1])
     asked = parse_proof_setup(given["asked"])
     proofs = Proofs(asked, asked.rules(given["defect"]))
     for name in map(str.strip, sys.stdin):
-        result, reason = proofs.prove_and_cache(name)
-        sys.stdout.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
-        sys.stdout.flush()
+        try:
+            result, reason = proofs.prove_and_cache(name)
+        except BaseException as error:
+            if (rule := as_rule_error(error)) is None:
+                raise
+            said = f"{rule.args[0]}, in the proof of the step `{name}`"
+            result, reason = {BROKEN_RULE: [said, rule.path, rule.line, rule.function]}, None
+        answers.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
+        answers.flush()
 
 
 UNCACHED = "uncached"
+BROKEN_RULE = "broken rule"
+"""The only field of a result if a rule has misbehaved: the arguments of its RuleError."""
 
 
 class Proofs:

@@ -4,11 +4,14 @@ A rule that forgets its `return` raises, because its None could pass for False, 
 And `print` writes to standard error, because standard output may be JSON or a wire protocol.
 """
 
+import ast
 import sys
+import tokenize
 from collections.abc import Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from inspect import CO_GENERATOR, unwrap
+from inspect import CO_GENERATOR, getblock, unwrap
 from opcode import opmap
+from pathlib import Path
 from types import CodeType, FunctionType, ModuleType, NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
@@ -36,13 +39,25 @@ class RuleLoader(SourceFileLoader):
     """Runs a module of the reference, and then guards its functions."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run the module. Only a function that can return None against its type is changed."""
-        source = self.get_data(self.path)
-        if b"print(" in source:
-            vars(module)["print"] = _print_to_stderr
+        """Run the module; what it prints meanwhile goes to standard error too."""
+        _redirect_print(module)
         super().exec_module(module)
-        if suspects := [each for each in _functions(module) if _may_lack_result(each)]:
-            _require_results(suspects, source, self.path)
+        _guard_results(module)
+
+
+def guard_reference() -> None:
+    """Guard the modules of the reference: those that are imported, and those that will be."""
+    sys.meta_path.insert(0, RuleFinder)
+    for name, module in list(sys.modules.items()):
+        if name.startswith(PACKAGE) and module.__file__:
+            _redirect_print(module)
+            _guard_results(module)
+
+
+def _redirect_print(module: ModuleType) -> None:
+    """Give a module that prints its own `print`."""
+    if b"print(" in Path(str(module.__file__)).read_bytes():
+        vars(module)["print"] = _print_to_stderr
 
 
 def _print_to_stderr(*values: object, **options: Any) -> None:  # noqa: ANN401 - those of print
@@ -87,32 +102,55 @@ def _allows_none(hint: object) -> bool:
     return isinstance(hint, TypeVar) or any(hint is it for it in (None, NoneType, Any, object))
 
 
-def _require_results(functions: Sequence[FunctionType], source: bytes, path: str) -> None:
-    """Compile the functions again, so that they raise where they would return None."""
-    import ast  # noqa: PLC0415 - rarely needed
+def _guard_results(module: ModuleType) -> None:
+    """Compile again each function that may return None against its type, so that it raises.
 
-    def raising(place: ast.AST) -> ast.stmt:
-        error = ast.Call(ast.Name("TypeError", ast.Load()), [ast.Constant(NO_RESULT)], [])
-        return ast.copy_location(ast.Raise(error), place)
+    In the unedited reference, these are a few whose `match` has a case for every value.
+    """
+    for function in filter(_may_lack_result, list(_functions(module))):
+        old = function.__code__
+        tree = _parse_definition(old)
+        for node in ast.walk(tree):
+            if isinstance(node, ast.FunctionDef) and _first_line(node) == old.co_firstlineno:
+                node.body = [*map(_RequireResult().visit, node.body), _raising(node.body[-1])]
+        compiled = compile(ast.fix_missing_locations(tree), old.co_filename, "exec")
+        for code in _nested_code(compiled):
+            if (code.co_qualname, code.co_firstlineno) == (old.co_qualname, old.co_firstlineno):
+                function.__code__ = code
 
-    class Guard(ast.NodeTransformer):
-        def visit_Return(self, node: ast.Return) -> ast.stmt:
-            is_none = node.value is None or ast.unparse(node.value) == "None"
-            return raising(node) if is_none else node
 
-        def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.stmt:
-            return node  # a nested function has its own type
+def _parse_definition(code: CodeType) -> ast.Module:
+    """Parse the source of a function; for a method or an inner function, that of its module."""
+    with tokenize.open(code.co_filename) as file:
+        lines = file.readlines()
+    before = code.co_firstlineno - 1
+    if before >= len(lines) or lines[before][0].isspace():
+        return ast.parse("".join(lines))
+    return ast.parse("\n" * before + "".join(getblock(lines[before:])))
 
-    tree, by_line = ast.parse(source), {each.__code__.co_firstlineno: each for each in functions}
-    for node in ast.walk(tree):
-        if not isinstance(node, ast.FunctionDef):
-            continue
-        if min(each.lineno for each in (node, *node.decorator_list)) in by_line:
-            node.body = [*map(Guard().visit, node.body), raising(node.body[-1])]
-    for code in _nested_code(compile(ast.fix_missing_locations(tree), path, "exec")):
-        function = by_line.get(code.co_firstlineno)
-        if function is not None and function.__code__.co_qualname == code.co_qualname:
-            function.__code__ = code
+
+def _first_line(function: ast.FunctionDef) -> int:
+    """Return the line at which a function begins, with its decorators."""
+    return min([function.lineno, *(each.lineno for each in function.decorator_list)])
+
+
+class _RequireResult(ast.NodeTransformer):
+    """Replaces `return` and `return None` by a `raise`."""
+
+    def visit_Return(self, node: ast.Return) -> ast.stmt:
+        """Return the statement that takes the place of a `return`."""
+        is_none = node.value is None or ast.unparse(node.value) == "None"
+        return _raising(node) if is_none else node
+
+    def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.stmt:
+        """Leave an inner function as it is: it has its own type."""
+        return node
+
+
+def _raising(place: ast.AST) -> ast.stmt:
+    """Return the statement that reports a missing result, at the line of `place`."""
+    error = ast.Call(ast.Name("TypeError", ast.Load()), [ast.Constant(NO_RESULT)], [])
+    return ast.copy_location(ast.Raise(error), place)
 
 
 def _nested_code(code: CodeType) -> Iterator[CodeType]:

@@ -7,7 +7,7 @@ from typing import NoReturn
 
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.rule_errors import RULES
-from malachi_model.checker.support.rule_loader import RuleFinder
+from malachi_model.checker.support.rule_loader import guard_reference
 from malachi_model.checker.support.watchdog import WATCHDOG
 
 _exit_at_once = os._exit
@@ -16,9 +16,9 @@ _exit_at_once = os._exit
 def supervise_rules() -> None:
     """Make a rule raise if it forgets its result, never returns, or ends the process.
 
-    Call this in the main thread, before the reference is imported.
+    Call this once, in the main thread.
     """
-    sys.meta_path.insert(0, RuleFinder)
+    guard_reference()
     os._exit = _exit_unless_in_rule
     WATCHDOG.start(lambda: REQUEST.is_made)
     atexit.register(WATCHDOG.stop)

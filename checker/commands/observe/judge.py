@@ -1,6 +1,7 @@
 """`malachi-model judge`: detects the kind of each file, and passes it to the judge of that kind."""
 
 import os
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
@@ -249,7 +250,19 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
             meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
             option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
             said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
+            if parameter.name == "repairs" and kind == "case":
+                raise CommandError(f"{said}. {way_to_repair(first.path)}")
             raise CommandError(f"{said}: leave it out")
+
+
+def way_to_repair(case: Path) -> str:
+    """Return the sentence that says how to try the repairs on a case."""
+    recording = shlex.quote(f"runs/{case.stem}.jsonl")
+    return (
+        "To see where the repaired protocol acts differently, record the case and judge that:"
+        f" malachi-model judge {shlex.quote(str(case))} --out runs;"
+        f" malachi-model judge {recording} --repaired"
+    )
 
 
 def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:

@@ -18,8 +18,10 @@ from malachi_model.checker.commands.options import int_option, repair_options
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
+from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scopes import repaired_scope
+from malachi_model.checker.model.scopes.scopes import repaired_scope, scope_named
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
@@ -110,12 +112,19 @@ def link_to(what: str) -> links.Link:
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
-        return links.parse_link(what)
+        return links.parse_link(first_finding_of(what) or what)
     try:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return links.Link(case=links.pack(case_to_toml(case)))
+
+
+def first_finding_of(name: str) -> str | None:
+    """Return the finding that shows a hole; None if the name is a scope's, or no hole's."""
+    findings = (each for hole in CAUSES if hole.name == name for each in hole.variants)
+    shown = next(filter(finding_named, findings), None)
+    return None if shown is None or scope_named(name) else shown
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
@@ -125,9 +134,13 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
     """
     subject = None if link.log else subjects.open_subject(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
+        finding = finding_named(link.open)
+        way = f"{OPEN} --repaired"
+        if finding is not None and finding.remedy is not None:
+            way = f"{finding.name} --beside {finding.name}{subjects.REMEDY}"
         raise CommandError(
             "only a scope that begins with open- or client-, or a run of one, can have repairs:"
-            f" try `{PROGRAM} explore {OPEN} --repaired`"
+            f" try `{PROGRAM} explore {way}`"
         )
     if subject.recorded or link.steps:
         return replace(link, beside=subjects.rule_set_name(repairs))

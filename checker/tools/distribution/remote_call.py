@@ -17,6 +17,8 @@ from threading import Thread
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.exits import CommandError, error_line
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.supervision import supervise_rules
 
 SECONDS_BETWEEN_MESSAGES = 1.0
 
@@ -30,13 +32,15 @@ def main() -> None:
     sender = Thread(target=_report_then_exit, args=(os.dup(1), news), daemon=True)
     os.dup2(2, 1)  # a rule may print
     sender.start()
+    supervise_rules()
     try:
         work, task = pickle.load(sys.stdin.buffer)  # noqa: S301 - a worker runs what it is sent
         outcome = pickle.dumps(work(task, news.put))
-    except ModuleNotFoundError:
-        raise
-    except Exception as error:  # noqa: BLE001 - the caller reports it
-        outcome = pickle.dumps(CommandError(*error_line(error)))
+    except BaseException as error:
+        rule = as_rule_error(error)
+        if rule is None and isinstance(error, ModuleNotFoundError | KeyboardInterrupt):
+            raise
+        outcome = pickle.dumps(rule or CommandError(*error_line(error)))
     sys.stdout.flush()
     news.put(outcome)
     sender.join()

@@ -17,7 +17,8 @@ from uuid import uuid4
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 import malachi_model
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, ignored_edited_file
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.output import Answer, Show, Task, complain
 from malachi_model.checker.support.processes import BREATH, REQUEST
@@ -64,8 +65,6 @@ def connect_scheduler(address: str) -> Iterator["Scheduler"]:
     """Yield a connection to a Dask scheduler once it has a worker, or raise CommandError."""
     if not address.strip():  # Dask would start a cluster of its own
         raise CommandError("--scheduler is empty: give an address such as tcp://10.0.0.5:8786")
-    if (edit := ignored_edited_file()) is not None:
-        raise CommandError(f"the workers would not get {edit}: run the command of that checkout")
     try:
         dask, distributed = map(import_module, ("dask", "distributed"))
     except ImportError:
@@ -280,7 +279,7 @@ class Scheduler:
         for line in errors.splitlines():
             self._warn_once(line.removeprefix(f"{PROGRAM}: "))
         answer = pickle.loads(outcome)  # noqa: S301 - a client of Dask trusts its workers
-        if isinstance(answer, CommandError):
+        if isinstance(answer, CommandError | RuleError):
             raise answer
         return [answer]
 

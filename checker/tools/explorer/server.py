@@ -95,7 +95,7 @@ class Handler(BaseHTTPRequestHandler):
             try:
                 with ONE_AT_A_TIME:
                     said = answer(asked.decode())
-            except Exception as error:  # noqa: BLE001 - the page says it, and the server goes on
+            except BaseException as error:  # noqa: BLE001 - the page says it, and the server goes on
                 said = json.dumps({"error": error_line(error)[0]})
             self.send(said.encode(), JSON)
 
