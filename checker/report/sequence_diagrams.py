@@ -1,7 +1,7 @@
 """Draws the messages of a trace as a sequence diagram, in Mermaid and in SVG."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from html import escape
 from textwrap import wrap
@@ -19,6 +19,14 @@ class SequenceDiagram:
     participants: tuple[str, ...]
     """The participants that have a message, from left to right; or else the scope's name."""
     steps: tuple[ShownStep, ...]
+    terms: Mapping[str, str] | None = None
+    """The sentences of its legend, in place of `TERMS`."""
+    is_numbered: bool = True
+
+    def headed_steps(self) -> Iterator[tuple[str, ShownStep]]:
+        """Yield each step with its heading, which is empty if it has neither number nor label."""
+        for number, step in enumerate(self.steps, 1):
+            yield (f"{number}. {step.label}" if self.is_numbered else step.label), step
 
 
 def diagram_of_trace(model: Model, trace: Trace, hole: Hole | None = None) -> SequenceDiagram:
@@ -63,7 +71,8 @@ def legend_of(scene: SequenceDiagram) -> str:
     """Return the sentences that explain the words and arrows which occur in a diagram."""
     kinds = (f"<{each.kind}>" for step in scene.steps for each in step.messages)
     text = " ".join((*_alt_text_sentences(scene), *kinds))
-    return " ".join(it.expand(TERMS[term]) for term in TERMS if (it := re.search(term, text)))
+    terms = scene.terms or TERMS
+    return " ".join(it.expand(terms[term]) for term in terms if (it := re.search(term, text)))
 
 
 ARROWS = {"says": "->>", "answers": "-->>", "loses": "--x"}
@@ -92,9 +101,10 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
     yield "sequenceDiagram"
     for name, short in ids.items():
         yield f"    participant {short} as {escape_mermaid(lane_heading(name))}"
-    for number, step in enumerate(scene.steps, 1):
+    for heading, step in scene.headed_steps():
         yield from ["    rect rgba(255, 0, 0, 0.12)"] * bool(step.holes)
-        yield wide_note(f"{number}. {step.label}")
+        if heading:
+            yield wide_note(heading)
         for each in step.messages:
             sender, receiver, text = ids[each.sender], ids[each.receiver], wrap_label(each.text)
             if each.kind == "does":
@@ -146,8 +156,8 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
     """Return a sequence diagram as SVG, with a text description of each step."""
     canvas = _Canvas(scene.participants)
     canvas.draw_headings()
-    for number, step in enumerate(scene.steps, 1):
-        canvas.draw_step(number, step)
+    for heading, step in scene.headed_steps():
+        canvas.draw_step(heading, step)
     canvas.draw_headings()
     bottom = canvas.y - 2 * EDGE
     for note in notes:
@@ -176,8 +186,9 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
 
 def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
     """Yield a sentence for each step, each message and each hole that opens in a diagram."""
-    for number, step in enumerate(scene.steps, 1):
-        yield f"{number}. {step.label}."
+    for heading, step in scene.headed_steps():
+        if heading:
+            yield f"{heading}."
         yield from (f"{' to '.join(each.participants)}: {each.text}." for each in step.messages)
         yield from step.hole_sentences
 
@@ -218,10 +229,11 @@ class _Canvas:
             bottom = max(bottom, self.y)
         self.y = bottom
 
-    def draw_step(self, number: int, step: ShownStep) -> None:
-        """Draw a step's label and messages, and highlight the step if it opens a hole."""
+    def draw_step(self, heading: str, step: ShownStep) -> None:
+        """Draw a step's heading and messages, and highlight the step if it opens a hole."""
         top, left, right = self.y, EDGE, self.width - EDGE
-        self.draw_text("step", f"{number}. {step.label}", left, right)
+        if heading:
+            self.draw_text("step", heading, left, right)
         for message in step.messages:
             self.draw_message(message)
         for mark in step.hole_sentences:

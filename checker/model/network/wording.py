@@ -1,0 +1,308 @@
+"""Short lines for messages, operations, results and actions, and for a whole run.
+
+A message is named by its class, so that a reader finds it in `reference/target/messages.py`.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import fields
+
+from malachi_model.checker.model.network import actions as acts
+from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.truth import Breach, range_name, request_name, segment_name
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.values import (
+    Address,
+    Disk,
+    Log,
+    Policy,
+    RequestId,
+    Segment,
+    Span,
+    Topic,
+)
+from malachi_model.spec import commands
+from malachi_model.spec.replies import Created, Ok, Refusal
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record
+
+# Values.
+
+
+def disk_name(disk: Disk) -> str:
+    """Return `b1` for a broker's first disk, and `b1#2` for a later one with the id 2."""
+    return f"{disk.broker}#{disk.id}" if disk.id else disk.broker
+
+
+def offsets_text(start: int, end: int) -> str:
+    """Name the offsets from `start` up to `end`: `offset 3`, or `offsets 3 to 5`."""
+    if end <= start:
+        return "no records"
+    return f"offset {start}" if end == start + 1 else f"offsets {start} to {end - 1}"
+
+
+def segment_text(segment: Segment) -> str:
+    """Describe a segment: `t/r0/s1 on b1 b2 b3, sealed at 4`. The first disk is the primary."""
+    state = "open" if segment.seal is None else f"sealed at {segment.seal.end}"
+    return f"{segment_name(segment.id)} on {' '.join(map(disk_name, segment.replicas))}, {state}"
+
+
+def topic_text(topic: Topic) -> str:
+    """Describe a topic by the last segment of each range."""
+    logs = [_log_text(topic, range_id, topic.logs[range_id]) for range_id in sorted(topic.logs)]
+    return "; ".join([*([] if topic.exists else ["no such topic"]), *logs])
+
+
+def _log_text(topic: Topic, range_id: RangeId, log: Log) -> str:
+    said = segment_text(log.segments[-1]) if log.segments else f"{range_name(range_id)} is empty"
+    return said if topic.is_active(range_id) else f"{said} (retired)"
+
+
+def cursor_text(cursor: Cursor | str) -> str:
+    """Return a cursor as `source.offset`, or `the start`."""
+    return f"{cursor.source}.{cursor.offset}" if isinstance(cursor, Cursor) else "the start"
+
+
+def _span(span: Span) -> str:
+    return offsets_text(span.start, span.end)
+
+
+def _keys(records: Sequence[Record]) -> str:
+    keys = dict.fromkeys(each.key for each in records if each.key is not None)
+    return "".join(f", key {key.decode(errors='backslashreplace')}" for key in keys)
+
+
+def _names(names: Iterable[str]) -> str:
+    return " ".join(sorted(names))
+
+
+def _for(request: RequestId | None) -> str:
+    return "" if request is None else f" for {request_name(request)}"
+
+
+# What clients ask and are told.
+
+
+def operation_text(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+    """Say what a client asks for, such as `produce 2 records to t`."""
+    match operation:
+        case m.Produce(topic, records):
+            return f"produce {counted(len(records), 'record')} to {topic}{_keys(records)}"
+        case m.Consume(range_id, cursor, most):
+            return f"consume {range_name(range_id)} from {cursor_text(cursor)}, at most {most}"
+        case m.Describe(topic):
+            return f"describe {topic}"
+        case m.Roll(range_id):
+            return f"roll {range_name(range_id)}"
+        case m.Commit(group, range_id, cursor):
+            return f"commit {cursor_text(cursor)} for {group} in {range_name(range_id)}"
+        case m.GetCommitted(group, range_id):
+            return f"get the position of {group} in {range_name(range_id)}"
+        case m.AddVnode(vnode):
+            return f"add the vnode {vnode}"
+        case commands.CreateTopic(topic, bits):
+            return f"create {topic} with {counted(bits, 'bit')}"
+        case commands.SealTopic(topic):
+            return f"seal {topic}"
+        case commands.DeleteTopic(topic):
+            return f"delete {topic}"
+        case commands.BindTopicPolicy(topic, policy):
+            return f"bind {topic} to {'no policy' if policy is None else f'the policy {policy}'}"
+        case commands.SplitRange(range_id):
+            return f"split {range_name(range_id)}"
+        case commands.MergeRanges(first, second):
+            return f"merge {range_name(first)} and {range_name(second)}"
+
+
+def result_text(result: m.Result) -> str:  # noqa: PLR0911 - one case for each result
+    """Say what a client is told, such as `stored at offset 0 of t/r0`."""
+    match result:
+        case Ok():
+            return "ok"
+        case Created(range_ids):
+            return f"created {' and '.join(map(range_name, range_ids))}"
+        case Placement(range_id, first, last):
+            return f"stored at {offsets_text(first, last + 1)} of {range_name(range_id)}"
+        case Page():
+            return _page_text(result)
+        case m.Ranges(ranges):
+            return f"the ranges {' '.join(range_name(range_id) for range_id, _ in ranges)}"
+        case m.Committed(cursor):
+            return "no position" if cursor is None else f"the position {cursor_text(cursor)}"
+        case Refusal():
+            facts = ", ".join(f"{it.name} {getattr(result, it.name)}" for it in fields(result))
+            return f"{result.name} ({facts})" if facts else result.name
+
+
+def _page_text(page: Page) -> str:
+    offsets = " ".join(str(record.offset) for record in page.records)
+    parts = [f"the records at {offsets}" if offsets else "caught up"]
+    for skip in page.skips:
+        skipped = offsets_text(skip.from_offset, skip.from_offset + (skip.offsets or 0))
+        parts.append(f"skips {skipped} of {range_name(skip.source_range_id)}")
+    return ", ".join([*parts, f"cursor {cursor_text(page.cursor)}"])
+
+
+# Messages.
+
+
+def message_text(message: m.Message) -> str:
+    """Return a message in one line, such as `Append p1.1 to t/r0/s0`."""
+    return printable(f"{type(message).__name__} {_content(message)}".rstrip())
+
+
+def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each message
+    match message:
+        case m.Request(request, operation) | m.Forward(request, operation):
+            return f"{request_name(request)}, {operation_text(operation)}"
+        case m.Response(request, result) | m.Decided(request, result):
+            return f"{request_name(request)}, {result_text(result)}"
+        case m.Append(request, segment):
+            return f"{request_name(request)} to {segment_name(segment.id)}"
+        case m.Replicate(segment, span) | m.Tail(segment, span):
+            return f"{_span(span)} of {segment_name(segment.id)}"
+        case m.Holds(segment, _, end):
+            return f"{segment_name(segment.id)} below {end}"
+        case m.Fence(segment):
+            return segment_name(segment.id)
+        case m.SendTail(segment, start, to):
+            return f"of {segment_name(segment.id)} from {start} to {to}"
+        case m.Read(request, segment, start):
+            return f"{segment_name(segment.id)} from {start}{_for(request)}"
+        case m.Locate(request, segment):
+            return f"{request_name(request)} in {segment_name(segment.id)}"
+        case m.Remove(segment_id, moves):
+            reason = "expired" if moves is None else f"not listed after {counted(moves, 'move')}"
+            return f"{segment_name(segment_id)}, {reason}"
+        case m.CheckDisk(disk):
+            return disk_name(disk)
+        case m.Stored(request, segment_id, offset):
+            return f"{request_name(request)} at offset {offset} of {segment_name(segment_id)}"
+        case m.Absent(request, segment_id):
+            return f"{request_name(request)} from {segment_name(segment_id)}"
+        case m.Closed(request, segment_id):
+            return f"{segment_name(segment_id)}{_for(request)}"
+        case m.Served(request, segment_id, span):
+            return f"{_span(span)} of {segment_name(segment_id)}{_for(request)}"
+        case m.Fenced(segment_id, _, end) | m.RecordSeal(_, segment_id, end):
+            return f"{segment_name(segment_id)} at {end}"
+        case m.Inventory(disk, copies):
+            lines = [
+                f"{segment_name(key)} {copies[key].status.value} at {copies[key].end}"
+                for key in sorted(copies)
+            ]
+            return f"of {disk_name(disk)}, {'; '.join(lines) or 'no copies'}"
+        case m.Formatted(old, new):
+            return f"{disk_name(new)} in place of {disk_name(old)}"
+        case m.Fetch(request, topic):
+            return f"{topic}{_for(request)}"
+        case m.OpenSegment(request, topic, _, suspects):
+            avoided = f", avoiding {_names(suspects)}" if suspects else ""
+            return f"in {topic}{_for(request)}{avoided}"
+        case m.Operate(request, command, version):
+            return f"{request_name(request)}, {operation_text(command)}, at version {version}"
+        case m.MoveReplica(segment_id, moves, old, new):
+            way = f"from {disk_name(old)} to {disk_name(new)}"
+            return f"of {segment_name(segment_id)} {way}, as move {moves + 1}"
+        case m.Expire(segment_id):
+            return segment_name(segment_id)
+        case m.Handover(_, _, entries):
+            return f"of {_names(entries) or 'no topics'}"
+        case m.View(request, topic):
+            return f"of {topic.name}{_for(request)}, {topic_text(topic)}"
+        case m.Moved(request, ring):
+            return f"to the ring {_names(ring)}{_for(request)}"
+        case m.ListCopies() | m.ListTopics() | m.Joined():
+            return ""
+
+
+def envelope_text(sender: Address, to: Address, message: m.Message) -> str:
+    """Return a message with its link: `f1 -> b2: Append p1.1 to t/r0/s0`."""
+    return f"{sender} -> {to}: {message_text(message)}"
+
+
+# Actions and runs.
+
+
+def action_text(action: acts.Action, message: m.Message | None = None) -> str:  # noqa: PLR0911 - one case for each action
+    """Return an action in one line. `message` is the one that it delivers or loses, if known."""
+    match action:
+        case acts.Deliver() | acts.Drop():
+            said = action.id.kind if message is None else message_text(message)
+            return f"{action.id.sender} -> {action.id.to}: {said}{fate_text(action)}"
+        case acts.Ask(request, frontend, operation):
+            asked = printable(operation_text(operation))
+            return f"{request.client} asks {frontend}, as {request_name(request)}: {asked}"
+        case acts.Fire(node, suspects):
+            return f"{node} ticks" + (f", and suspects {_names(suspects)}" if suspects else "")
+        case acts.Stop(node):
+            return f"{node} crashes"
+        case acts.Restart(node):
+            return f"{node} restarts"
+        case acts.LoseDisk(broker):
+            return f"{broker} loses its disk, and starts with a blank one"
+        case acts.DamageCopy(broker, segment_id):
+            return f"{broker} finds its copy of {segment_name(segment_id)} damaged"
+        case acts.Elapse(ms):
+            return f"{ms:,} ms pass"
+        case acts.SetClock(node, skew_ms):
+            how = f"{abs(skew_ms):,} ms {'ahead' if skew_ms > 0 else 'behind'}"
+            return f"{node} has a clock that is {how if skew_ms else 'right'}"
+
+
+def fate_text(action: acts.Deliver | acts.Drop) -> str:
+    """Say in parentheses that a message is lost or repeated. Say nothing if it only arrives."""
+    if isinstance(action, acts.Drop):
+        return " (lost)"
+    return " (a duplicate stays in flight)" if action.is_repeated else ""
+
+
+def step_text(played: Played) -> str:
+    """Return a step that has happened in one line."""
+    return action_text(played.action, played.message)
+
+
+def layout_text(layout: Layout) -> str:
+    """Describe a cluster in one line: its nodes, and the settings that shape its runs."""
+    settings = layout.settings
+    nodes = (*layout.frontends, *layout.brokers, *sorted(settings.tokens), *layout.coordinators)
+    parts = [counted(settings.replicas, "replica")]
+    parts.append(f"segments of {counted(settings.segment_max_bytes, 'byte')}")
+    if settings.segment_max_age_ms is not None:
+        parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
+    parts += _policy_phrases(settings.default_policy)
+    parts += [f"{old.name} begins at offset {old.next_offset}" for old in layout.topics]
+    return f"The nodes {' '.join(nodes)}: {', '.join(parts)}."
+
+
+def _policy_phrases(policy: Policy) -> Iterator[str]:
+    if policy.spread_by is not None:
+        least = "" if policy.min_domains is None else f" (at least {policy.min_domains})"
+        yield f"spread by {policy.spread_by}{least}"
+    if policy.retention.max_age_ms is not None:
+        yield f"a retention of {policy.retention.max_age_ms:,} ms"
+    if policy.retention.max_bytes is not None:
+        yield f"a retention of {counted(policy.retention.max_bytes, 'byte')}"
+
+
+def numbered(lines: Sequence[str]) -> Iterator[str]:
+    """Yield lines with their numbers, from 1."""
+    width = len(str(len(lines)))
+    return (f"{number:>{width}}. {line}" for number, line in enumerate(lines, 1))
+
+
+def answers_of(played: Played) -> list[str]:
+    """Return the answers that a step sends to clients. They are judged when they leave."""
+    return [
+        envelope_text(sent.sender, sent.to, message)
+        for sent, message in played.sent
+        if isinstance(message, m.Response)
+    ]
+
+
+def run_lines(played: Sequence[Played], breaches: Sequence[Breach] = ()) -> Iterator[str]:
+    """Yield a numbered line for each step of a run, and then the harm."""
+    yield from numbered([step_text(each) for each in played])
+    if played and breaches:
+        yield from (f"It sends {answer}" for answer in answers_of(played[-1]))
+    yield from (f"This breaks {each.invariant}: {printable(each.harm)}." for each in breaches)

@@ -1,0 +1,83 @@
+"""A run of the target reads as a list of messages between named nodes."""
+
+from typing import get_args
+from xml.etree.ElementTree import fromstring
+
+import pytest
+
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import Action, Deliver, Drop, Elapse, LoseDisk
+from malachi_model.checker.model.network.nodes import Layout, OldTopic
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.report.sequence_diagrams import sequence_mermaid, sequence_svg
+from malachi_model.checker.report.target_diagrams import diagram_of_run
+from malachi_model.reference.target.messages import Describe, Message, Produce, Response
+from malachi_model.reference.target.values import Disk, Settings
+from malachi_model.spec.vocabulary import Record
+
+LAYOUT = Layout(Settings((Disk("b1", 0),), replicas=1), topics=(OldTopic("t"),))
+
+
+def asked(operation):
+    """Return a run that ends when the frontend answers one request."""
+    player = Player(LAYOUT)
+    player.ask("p1", "f1", operation)
+    while not isinstance(next(iter(player.network.in_flight.values())), Response):
+        player.do(Deliver(next(iter(player.network.in_flight))))
+    return player
+
+
+def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
+    player = asked(Produce("t", (Record(b"a", b"1"),)))
+
+    assert list(wording.run_lines(player.played, [Breach("a_law", "it is lost")])) == [
+        "1. p1 asks f1, as p1.1: produce 1 record to t, key a",
+        "2. p1 -> f1: Request p1.1, produce 1 record to t, key a",
+        "3. f1 -> v1: OpenSegment in t for p1.1",
+        "4. v1 -> f1: View of t for p1.1, t/r0/s0 on b1, open",
+        "5. f1 -> b1: Append p1.1 to t/r0/s0",
+        "6. b1 -> f1: Stored p1.1 at offset 0 of t/r0/s0",
+        "It sends f1 -> p1: Response p1.1, stored at offset 0 of t/r0",
+        "This breaks a_law: it is lost.",
+    ]
+
+
+@pytest.mark.slow
+def test_every_message_and_action_has_one_line_without_python_in_it():
+    unseen = {*get_args(Message), *get_args(Action)}
+    for seed in range(200):
+        for played in play_seed(seed).player.played:
+            line = wording.step_text(played)
+            assert line.isprintable()
+            assert not any(mark in line for mark in ("None", "=", "'"))
+            unseen -= {type(played.action), type(played.message)}
+        if not unseen:
+            break
+
+    assert not unseen
+
+
+def test_a_diagram_has_a_lane_for_each_node_that_takes_part():
+    player = asked(Produce("t", (Record(None, b"1"),)))
+    for action in (Drop(next(iter(player.network.in_flight))), Elapse(5), LoseDisk("b1")):
+        player.do(action)
+
+    diagram = diagram_of_run(LAYOUT, player.played)
+    text = sequence_mermaid(diagram, [])
+
+    assert diagram.participants == ("client p1", "frontend f1", "vnode v1", "store b1")
+    assert "p2->>p4: Append p1.1 to t/r0/s0" in text
+    assert "p2--xp1: Response" in text
+    assert "Note over p1,p4: 5 ms pass" in text
+    assert "Note over p4: loses its disk" in text
+
+
+def test_a_name_stays_text_in_a_diagram():
+    player = asked(Describe("<b>\x1b"))
+
+    picture = fromstring(sequence_svg(diagram_of_run(LAYOUT, player.played), "a run", []))  # noqa: S314
+
+    assert r"describe <b>\x1b" in "".join(picture.itertext())
+    assert "no_such_topic" in "".join(picture.itertext())
