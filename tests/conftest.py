@@ -11,7 +11,6 @@ from hypothesis import HealthCheck, settings
 
 from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.support import edits
-from tests.support import sharing
 from tests.support.ordering import rank_by_changes
 from tests.support.sampling import mark_cases
 
@@ -38,16 +37,6 @@ def as_in_the_foreground() -> Iterator[None]:
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
-
-
-@pytest.fixture(scope="session", autouse=True)
-def folder_of_shared_searches(request, tmp_path_factory):
-    """Let the workers of one run share searches. Their parent folder is new in each run.
-
-    Without workers nothing is shared: `mutants` runs each test with many versions of the reference.
-    """
-    if hasattr(request.config, "workerinput"):
-        sharing.use_folder(tmp_path_factory.getbasetemp().parent / "searches")
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -54,6 +54,7 @@ def report_of(results, **more):
 
 
 @pytest.mark.slow_except("D18")
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize(
     "name", ["D01", "D03", "D07", "D15", "D18", "D21", "D27", "D31", "D35", "D55", "P1", "P5"]
 )

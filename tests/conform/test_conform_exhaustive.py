@@ -90,6 +90,7 @@ def failing(bench: Bench, cases: Exhaustive) -> list[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("scope", ["race", "recovery", "split-again", "overlap", "read-overrun"])
 def test_the_reference_makes_every_transition_of_a_scope(scope: str, golden) -> None:
     bench = bench_of(reference_adapter())

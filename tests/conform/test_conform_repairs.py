@@ -41,6 +41,7 @@ def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
 
 
 @pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("name", [each for each in REPAIRS if each not in OUTSIDE])
 def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
     found = with_repairs(name).detect_repairs("L1")
@@ -88,6 +89,7 @@ def test_a_broker_with_all_repairs_passes_unasked():
 
 
 @pytest.mark.slow_except(every=4)
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("repairs", [(), EVERY])
 @pytest.mark.parametrize("name", ["D03", "D09", "D30", "D33", "D55"])
 def test_repairs_do_not_excuse_a_defect(name, repairs):

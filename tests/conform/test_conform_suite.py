@@ -108,6 +108,7 @@ def test_the_reference_fits_what_a_broker_was_recorded_doing() -> None:
 
 
 @pytest.mark.slow_except(every=17)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     broker: FaultyBroker,
@@ -131,6 +132,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
 
 
 @pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_named_over_the_wire_as_it_is_without(broker: FaultyBroker) -> None:
     pinned = CAUGHT[broker.name]
@@ -176,6 +178,7 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
 
 
 @pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("broker", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> None:
     """Freedom loosens nothing that is promised. What was seen in production shows to clients."""
@@ -197,6 +200,7 @@ def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["D06", "D13", "D43"])
 def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
     broker = next(each for each in FAULTY_BROKERS if each.name == name)

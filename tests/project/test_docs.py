@@ -22,8 +22,6 @@ import pytest
 
 from malachi_model.checker.commands import manual
 from malachi_model.checker.commands.main import cli
-from malachi_model.checker.model.scopes.parallel_searches import SWITCH
-from malachi_model.checker.search.cache import FOLDER_VARIABLE
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -125,10 +123,9 @@ def page_with_marks(page: Path):
 @pytest.mark.parametrize("page", [page_with_marks(each) for each in PAGES if has_commands(each)])
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path, request) -> None:
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
-    if request.node.get_closest_marker("after_check"):
-        environment[FOLDER_VARIABLE] = str(request.getfixturevalue("cache_of_check"))
-        del environment[SWITCH]
+    is_cached = request.node.get_closest_marker("after_check")
+    variables = request.getfixturevalue("with_cache_of_check") if is_cached else os.environ
+    environment = {**variables, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
     for block in BLOCK.finditer(page.read_text("utf-8")):
         name, kind, text = block.groups()
         if added := ADD_TO.search(block.string, 0, block.start()):

@@ -32,12 +32,13 @@ REFUSED = {
 """The commands that lack something here, each with the words that name it."""
 SERVER = "conform demo-server"
 CASES = [
-    (extra, name)
+    pytest.param(extra, name, marks=[] if extra == PLAIN else [pytest.mark.long])
     for extra in (PLAIN, *EXTRAS)
     for name in names_in(cli)
     if name != SERVER
     if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
 ]
+"""An extra only adds packages, so CI's default parts run the commands without one."""
 
 OF_EXTRAS = {
     "site": r"tools\.site\.\w+",
@@ -97,6 +98,7 @@ def test_a_command_works_or_names_what_it_lacks(extra, name, there, tmp_path):
     assert expected in done.stdout
 
 
+@pytest.mark.long_except(PLAIN)
 @each_environment
 def test_the_demo_server_serves_until_ctrl_c(extra, tmp_path_factory):
     installed = environment(tmp_path_factory, extra)

@@ -97,6 +97,7 @@ def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(ca
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("step", ["a registration lands", "a deletion lands", "a move is sent"])
 def test_the_steps_that_compare_segments_are_proved_with_two(step):
     result = prove_step(step, REPAIRED, 2)
@@ -105,6 +106,7 @@ def test_the_steps_that_compare_segments_are_proved_with_two(step):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize(
     ("replicas", "step"),
     [
@@ -124,6 +126,7 @@ def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, st
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize(
     ("step", "function", "old", "new"),
     [
@@ -138,6 +141,7 @@ def test_a_defect_that_needs_more_than_three_replicas_is_refuted(step, function,
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize(
     ("step", "segments", "function", "old", "new"),
     [
@@ -241,6 +245,7 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
 
 
 @pytest.mark.slow_except(every=6)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize(
     "defect",
     [*DEFECTS[:2], *DEFECTS[3:-3:3], BY_FUNCTION["coordinating._over_size"]],
@@ -280,6 +285,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
 
 
 @pytest.mark.slow_except(every=4)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("repair", NEEDED)
 def test_without_a_needed_repair_the_proof_fails_at_its_hole(repair):
     need = NEEDED[repair]
@@ -380,6 +386,7 @@ def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fence
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize(
     "step",
     [

@@ -147,6 +147,7 @@ def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:
 
 
 @pytest.mark.slow_except(every=14)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("defect", REFUTED)
 def test_a_defect_is_refuted_by_a_step_that_can_be_taken_again(defect: str) -> None:
     """On plain integers, by the same functions."""

@@ -36,6 +36,7 @@ def boundaries() -> dict[str, list[ReplayedDraw]]:
 
 
 @pytest.mark.slow_except(every=20)
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.name)
 def test_for_all_integers_exactly_one_path_says_what_a_function_does(scene: Scene) -> None:
     found = explored(scene)

@@ -95,6 +95,7 @@ def stage_for(defect: str) -> Obligation:
 
 
 @pytest.mark.slow_except(every=9)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("defect", sorted(REFUTED))
 def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
     """The page that is shown is really what the changed rule answers."""

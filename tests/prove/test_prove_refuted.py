@@ -134,6 +134,7 @@ def test_a_step_is_known_for_each_law_that_can_be_left_out() -> None:
 
 
 @pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("law", RESTING)
 def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str) -> None:
     """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very law excludes."""

@@ -95,6 +95,7 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
 
 
 @pytest.mark.slow_except(every=12)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("name", NUMERIC)
 def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) -> None:
     """Any number of records includes the one of the explicit search."""
@@ -132,6 +133,7 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize(
     ("bounds", "numbers"),
     [
@@ -330,6 +332,7 @@ WITH_FINDING = {
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(
     "finding", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
 )

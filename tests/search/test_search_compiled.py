@@ -134,6 +134,7 @@ def drawn(seed, idle=0):
 
 
 @pytest.mark.slow_except(every=3)
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     monkeypatch.setattr(compiled_search, "LARGE", 20)
@@ -144,6 +145,7 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
 
 
 @pytest.mark.slow_except(every=6)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("idle", [0, 55, 120])
 @pytest.mark.parametrize("seed", range(20, 40))
 def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):

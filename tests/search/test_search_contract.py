@@ -158,6 +158,7 @@ def test_the_audit_tells_every_wrong_name_at_once() -> None:
 
 
 @pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name)
 def test_a_known_world_keeps_the_contract(scope: Scope) -> None:
     check_contract(scope.build())

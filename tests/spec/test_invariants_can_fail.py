@@ -37,6 +37,7 @@ def names_of(model: Model) -> set[str]:
 
 
 @pytest.mark.slow_except(every=11)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("change", UNNUMBERED, ids=lambda change: change.name)
 def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
     model = judged_by(change.put_into(change.scope), {change.caught_by})

@@ -1,9 +1,12 @@
-"""The options of pytest that `.ci/run` uses."""
+"""The options of pytest that `.ci/run` uses, and the fixtures that follow from them."""
 
+import os
 import shlex
 from pathlib import Path
 
 import pytest
+
+from tests.support import sharing
 
 
 def pytest_addoption(parser):
@@ -14,10 +17,11 @@ def pytest_addoption(parser):
         help="Write the id of each failed test to FILE, quoted for a shell.",
     )
     parser.addoption(
-        "--cache-of-check",
+        "--shared",
         metavar="DIR",
         type=Path,
-        help="The cache of a `check` that has just run, for the tests marked after_check.",
+        help="Share searches and installed wheels with other runs on the same sources, in DIR. "
+        "The tests marked after_check take the verdicts of a `check` from DIR/cache.",
     )
 
 
@@ -35,7 +39,25 @@ def pytest_terminal_summary(terminalreporter, config):
         file.write_text("".join(f"{shlex.quote(each)}\n" for each in sorted(failed)), "utf-8")
 
 
-@pytest.fixture(scope="session")
-def cache_of_check(request, tmp_path_factory):
-    """A folder for cached verdicts: that of CI's one cold `check`, or else an empty one."""
-    return request.config.getoption("cache_of_check") or tmp_path_factory.mktemp("cache")
+@pytest.fixture(scope="session", autouse=True)
+def shared_folder(request, tmp_path_factory):
+    """The folder in which workers, and the parts of a run of CI, share what is slow to make.
+
+    A single process shares no searches: `mutants` runs each test with many versions of the
+    reference. The parent of the workers' folders is new in each run.
+    """
+    folder = request.config.getoption("shared")
+    if folder is None and hasattr(request.config, "workerinput"):
+        folder = tmp_path_factory.getbasetemp().parent / "shared"
+    if folder is not None:
+        sharing.use_folder(folder)
+    return folder or tmp_path_factory.getbasetemp()
+
+
+@pytest.fixture
+def with_cache_of_check(shared_folder):
+    """The variables of a command that uses the cache of CI's cold `check`, or else an empty one."""
+    return os.environ | {
+        "MALACHI_MODEL_CACHE": str(shared_folder / "cache"),
+        "MALACHI_MODEL_NO_CACHE": "0",
+    }

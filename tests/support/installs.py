@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support import sharing
+
 ROOT = Path(__file__).resolve().parents[2]
 PLAIN = "plain"
 """Stands for no extra."""
@@ -13,8 +15,7 @@ PLAIN = "plain"
 
 def once(tmp_path_factory, name, make):
     """A folder that `make` fills once, however many processes run the tests."""
-    base = tmp_path_factory.getbasetemp()
-    folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / name
+    folder = (sharing.folder_in_use() or tmp_path_factory.getbasetemp()) / name
     with folder.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / "done").exists():

@@ -14,6 +14,11 @@ def use_folder(folder):
     _folders[:] = [folder]
 
 
+def folder_in_use():
+    """Return the folder through which results are shared, or None."""
+    return _folders[0] if _folders else None
+
+
 def shared(function):
     """Decorate a function of strings and numbers, so that it runs once for the same arguments.
 

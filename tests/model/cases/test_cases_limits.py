@@ -50,6 +50,7 @@ def lines_run(steps):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("kind", ROUNDS)
 def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
     def work(rounds):

@@ -50,6 +50,7 @@ def kinds_of(*changes: dict[str, str], **change: str) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("gone", KINDS, ids=lambda kind: kind.name)
 def test_removing_any_kind_turns_replay_red(gone: Deviation) -> None:
     shown = {one.file for one in replay_paths([TRACES]).known if one.deviation == gone.name}

@@ -69,6 +69,7 @@ def assert_both_searches_agree(build):
 
 
 @pytest.mark.slow_except(every=14)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize(
     "name", [*CLIENT_SCOPES[::3], *(f"{each}:acts=1" for each in STARTS), "open-expired:acts=2"]
 )
@@ -77,6 +78,7 @@ def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
 
 
 @pytest.mark.slow_except(every=69)
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda each: each.name)
 def test_both_searches_end_alike_with_each_defect(defect):
     scope = SHOWN_IN.get(defect.name, "open-replicated:acts=1")
@@ -146,6 +148,7 @@ def orders_in(name):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("name", ["open-replicated", "open-replicated-repaired"])
 def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name):
     kinds = sorted({*MECHANISMS.values()})
@@ -174,6 +177,7 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
 
 
 @pytest.mark.slow_except(every=9)
+@pytest.mark.long_except(every=9)
 @pytest.mark.parametrize(
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )

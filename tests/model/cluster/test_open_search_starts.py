@@ -183,6 +183,7 @@ def cursor_above_the_last_sealed_edge_is_pulled_back(
     return original(front, range_id, cursor, max_records, read_fun)
 
 
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize(
     ("defect", "rule", "start"),
     [

@@ -76,6 +76,7 @@ def strictly(name, rules=None, laws=(), **settings):
 
 
 @pytest.mark.slow_except("enough-fences")
+@pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
@@ -89,6 +90,7 @@ def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("start", ["rolled", "split"])
 def test_a_refusal_that_brings_the_winner_is_not_enough(start):
     """[REP-1] The cheaper repair: only a refusal brings the topic."""
@@ -436,6 +438,7 @@ def test_copies_that_nobody_lists_are_deleted_and_no_others():
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_a_repair_can_be_adopted_alone_with_what_it_needs(repair):
     """`python -m bench.adoption` searches all scopes."""

@@ -48,12 +48,14 @@ def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_cod
 
 
 @pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=10)
 @each_scripted
 def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is_new(status):
     assert (shortest_run(status.scope.partition(":")[0]) is None) == status.is_new
 
 
 @pytest.mark.slow_except(every=9)
+@pytest.mark.long_except(every=9)
 @pytest.mark.parametrize(
     "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
 )
@@ -126,6 +128,7 @@ def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_
 
 
 @pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("start", ["single", "expired", "pair", "empty", "rolled"])
 def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
     assert search(scope_named(f"open-{start}:callers=today,acts=2").build()).trace is None

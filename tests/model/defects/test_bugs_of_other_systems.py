@@ -29,6 +29,7 @@ def put_in(fault, monkeypatch):
 
 
 @pytest.mark.slow_except(every=17)
+@pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("fault", NOTICED, ids=lambda fault: fault["name"])
 def test_a_default_scope_notices_a_reported_fault(fault, monkeypatch):
     scope = scope_named(fault["scope"])

@@ -34,6 +34,7 @@ SMALL = 40_000
 
 
 @pytest.mark.slow_except(every=7)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("assumption", RESTED_ON, ids=lambda each: each.name)
 def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
     trace = search(assumption.build()).trace

@@ -140,6 +140,7 @@ def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_on
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
 def test_a_hole_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
     """`python -m bench.adoption` searches all scopes after each step."""
@@ -229,6 +230,7 @@ def test_a_bug_that_is_no_hole_selects_no_finding(capsys):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
     assert run(["findings", bug.name, "--issue"]) == 0

@@ -51,6 +51,7 @@ SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 
 
 @pytest.mark.slow_except("F64")
+@pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
 def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) -> None:
     closed = try_remedy(finding, finding.scope)
@@ -157,6 +158,7 @@ def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None
 
 
 @pytest.mark.slow_except(every=2)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
 def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
     place: SuspectedArea,

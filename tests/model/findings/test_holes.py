@@ -22,6 +22,7 @@ def test_every_finding_has_one_line_in_causes_toml():
 
 
 @pytest.mark.slow_except(every=6)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize(
     "cause",
     [each for each in CAUSES if each.likelihood != "not in production"],

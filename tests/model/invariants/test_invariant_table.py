@@ -55,6 +55,7 @@ def outcomes_in(model, most=250):
 
 
 @pytest.mark.slow_except(every=8)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("name", DEEP)
 def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(name):
     for step, outcome, before, after in outcomes_in(scope_named(name).build()):

@@ -109,6 +109,7 @@ def test_what_is_listed_as_idle_judges_that_world() -> None:
 
 
 @pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize(
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
@@ -161,6 +162,7 @@ def test_every_law_speaks_in_some_default_world() -> None:
 
 
 @pytest.mark.slow_except(every=12)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
 def test_a_law_that_is_negated_falls_at_once(negated: NegatedInvariant) -> None:
     """Its conclusion is denied where its premise is met; it falls on a shortest way there."""

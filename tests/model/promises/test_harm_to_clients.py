@@ -72,12 +72,14 @@ def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant
 
 
 @pytest.mark.slow_except(every=22)
+@pytest.mark.long_except(every=11)
 @pytest.mark.parametrize("defect", HARMFUL, ids=lambda defect: defect.name)
 def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
     assert find_harm(defect) is not None
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("defect", [*filter(why_harmless, DEFECTS)], ids=lambda defect: defect.name)
 def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
     assert find_harm(defect) is None

@@ -40,6 +40,7 @@ def searched(steps, repairs=ALL, **settings):
 
 
 @pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("seed", range(1, 21))
 @pytest.mark.parametrize("repairs", [ALL, frozenset()], ids=["repaired", "documented"])
 def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
@@ -75,6 +76,7 @@ def test_a_seed_gives_the_same_run_whatever_the_hashes():
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("repair", ["fetch-topic", "pass-closed", "keep-edge", "new-range-ids"])
 def test_without_a_repair_they_soon_break_a_promise(repair):
     """`python -m bench.random_runs` does this for every repair."""

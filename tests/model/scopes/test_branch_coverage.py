@@ -60,23 +60,60 @@ def unreached(report):
 
 
 @contextmanager
-def all_branches_reached(report, listed):
-    """Fail unless the block reaches exactly the branches of the reference that are not listed."""
+def missed_branches(report):
+    """Yield a list that, after the block, has the branches of the reference that it missed."""
     measure = Coverage(
         data_file=None, branch=True, source=[str(ROOT / "reference")], config_file=False
     )
     measure.set_option("run:disable_warnings", ["already-imported"])
+    found = []
     with measure.collect():
-        yield
+        yield found
     measure.json_report(outfile=str(report))
+    found += unreached(json.loads(report.read_text("utf-8")))
 
-    found = list(unreached(json.loads(report.read_text("utf-8"))))
+
+@contextmanager
+def all_branches_reached(report, listed):
+    """Fail unless the block reaches exactly the branches of the reference that are not listed."""
+    with missed_branches(report) as found:
+        yield
+
     patterns = [each for entry in listed if entry["reason"] for each in entry["branches"]]
     unlisted = [one for one in found if not any(fnmatchcase(one, each) for each in patterns)]
     assert not unlisted, "\n".join(unlisted)
     assert [each for each in patterns if not any(fnmatchcase(one, each) for one in found)] == []
 
 
+def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path):
+    with missed_branches(tmp_path / "report.json") as found:
+        assert Sample(frozenset(REPAIRS), range(20)).play().failing is None
+
+    never_called = {each.rpartition(": ")[0] for each in found if each.endswith(": never called")}
+    patterns = [each for entry in LISTED["unreached"] for each in entry["branches"]]
+    reached = [
+        each
+        for each in patterns
+        if each.partition(": ")[0] not in never_called
+        and not any(fnmatchcase(one, each) for one in found)
+    ]
+    assert "rolling:record_seal" not in never_called
+    assert reached == []
+
+
+def test_random_runs_soon_reach_each_act_message_and_fault():
+    missing = {name for name, each in ACTS.items() if each.kind} | {*UNRELIABLE}
+    missing |= TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP
+
+    for first in range(0, 600, 20):
+        missing -= Sample(frozenset(REPAIRS), range(first, first + 20)).play().reached
+        if not missing:
+            break
+
+    assert missing == set()
+
+
+@pytest.mark.long
 def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"]):
         for name in SCOPES:
@@ -86,7 +123,8 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
         assert Sample(frozenset(REPAIRS), range(RUNS)).play().failing is None
 
 
-def test_random_runs_alone_reach_each_act_message_fault_and_branch(tmp_path, monkeypatch):
+@pytest.mark.long
+def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
     usual_mix = drawing.draw_mix
 
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):
@@ -101,8 +139,5 @@ def test_random_runs_alone_reach_each_act_message_fault_and_branch(tmp_path, mon
             assert Sample(frozenset(repairs), range(100)).play().failing is None
 
     assert (repaired.runs, repaired.failing, repaired.holes) == (600, None, {})
-    assert {name for name, each in ACTS.items() if each.kind} <= repaired.reached
-    assert TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP <= repaired.reached
-    assert {*UNRELIABLE} <= repaired.reached
     assert (documented.runs, documented.failing) == (300, None)
     assert len(documented.holes) >= 8

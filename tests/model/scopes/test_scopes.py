@@ -131,6 +131,7 @@ OF_THE_SAME_STEPS = {
 
 
 @pytest.mark.slow_except(every=35)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("name", SMALLER)
 def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(name: str) -> None:
     scope = scope_named(name)
@@ -200,6 +201,7 @@ def test_what_broke_a_step_beyond_a_bound_is_a_finding() -> None:
 
 
 @pytest.mark.slow_except(every=14)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize(
     "beyond", [each for each in BEYOND if each.states < FEW], ids=lambda each: each.name
 )

@@ -383,6 +383,7 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", [114508, 405895, 601579, 603742, 605022])
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
     """Each has the logs of `logs_to_cut`, and `outside_the_log` found no record in it."""

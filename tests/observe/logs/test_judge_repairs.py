@@ -46,6 +46,7 @@ def test_the_log_of_a_repaired_cluster_names_its_repairs_and_passes(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("repair", ALL)
 def test_no_event_of_a_cluster_with_one_repair_is_impossible(repair):
     lines = log_with(with_dependencies([repair]), ALL.index(repair), actions=20)

@@ -112,6 +112,7 @@ def verdict(lines):
 
 
 @pytest.mark.slow_except(every=18)
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("seed", "faulty"), [(1, None), (3, None), (2, "D02")])
 def test_brokers_may_have_any_term_for_a_name(shape, seed, faulty):

@@ -74,6 +74,7 @@ def test_views_of_one_index_are_compared_without_the_replicated_log():
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_unlogged_calls_may_use_freedoms_and_remedies(seed):
     def call(random, op, front, *rest):

@@ -174,6 +174,7 @@ def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, ca
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize(
     ("name", "kind"), [("D44", "unsettled"), ("P1", "oversized"), ("D02", "lost")]
 )

@@ -25,6 +25,7 @@ def departs(broker, first, seeds):
 
 
 @pytest.mark.slow_except("D10")
+@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("name", CAUGHT)
 def test_a_faulty_broker_departs_within_a_generous_number_of_seeds(name):
     """The run behind a seed belongs to one release, so the limit is far above what was needed."""

@@ -89,6 +89,7 @@ def test_the_page_is_as_it_is_written() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
 def test_a_law_alone_notices_its_change(entry: Necessity) -> None:
     assert list(check_entry(entry).problems()) == []
