@@ -222,7 +222,9 @@ def sweep(coordinator: Coordinator) -> Iterator[Send]:
             segment = topic.segment(segment_id)
             if topic.has_expired(segment_id):
                 yield Send(broker, Remove(segment_id, None))
-            elif segment is not None and inventory.disk not in segment.replicas:
+            elif segment is not None and all(disk.broker != broker for disk in segment.replicas):
+                # The order reaches whichever disk the broker has by then. If the inventory is of a
+                # lost disk, that may be the listed one. So the broker must not be listed at all.
                 yield Send(broker, Remove(segment_id, segment.moves))
 
 

@@ -237,7 +237,7 @@ class Remove:
 
     segment_id: SegmentId
     moves: int | None
-    """The segment's moves in the listing that lacks this disk; None if the segment has expired."""
+    """The segment's moves in a listing that lacks this broker; None if the segment has expired."""
 
 
 @dataclass(frozen=True, slots=True)
