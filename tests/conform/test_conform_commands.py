@@ -89,7 +89,7 @@ def test_a_wrong_broker_is_named_with_every_report(
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
     assert f"{ONE}: fail/state" in said
-    assert "ROL-6: `record_seal` sets the range's counter to the end that was recorded" in said
+    assert "ROL-6" in said
     golden("conform run", said)
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     assert [event["event"] for event in events] == ["header", "result", "footer"]

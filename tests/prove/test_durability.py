@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 from dataclasses import replace
 from functools import cache
 from inspect import signature
@@ -75,7 +76,7 @@ def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(
     long = capsys.readouterr().out
 
     assert len(short.splitlines()) <= 24
-    assert "proved for 1 segment of" in " ".join(short.split())
+    assert re.search(r"\b1\s+segment\b", short)
     golden("prove", short)
     for name in ("append_with_quorum", "split_range", *(e.__name__ for e in PARTS)):
         assert name in long

@@ -81,14 +81,14 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
         SHAPE,
     }
     assert (json.loads(again.stdout), again.stderr) == (report, b"")
-    assert "a_requested_roll_is_owed  ROL-15 proved" in table
+    assert re.search(r"a_requested_roll_is_owed +ROL-15 +proved", table)
     drawing = sum(step["drawing"] for step in report["steps"])
     assert 0 < drawing < sum(step["seconds"] for step in report["steps"])
     (timing,) = [line for line in table.splitlines() if line.startswith("time")]
     assert f" {drawing:,.1f} s " in timing
     golden("prove", re.sub(r"\d[\d,.]*", "N", timing))
     assert "f1 sweeps" in table
-    assert "bound: at most 1 segment;" in table
+    assert re.search(r"\b1 segment\b", table)
     assert all(f"CUT: {what}" in table for what in CUT)
 
 

@@ -92,21 +92,19 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str], golden) 
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert "Assumed: what a majority holds, the primary holds too (ROL-32)" in said
-    assert "Without it: followers that hold a batch count" in said
-    assert "3. f1 hears that f1.1 is stored at 0" in said
-    golden("assumptions", said.splitlines()[-1])
+    golden("assumptions", said, "ROL-32", "followers", "3. ", "1 assumption")
 
 
 @pytest.mark.slow
 def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """[ROL-32] A4: the primary alone has the batch, and its followers are fenced."""
     run(["assumptions", "A4"])
 
     (line,) = [each for each in capsys.readouterr().out.splitlines() if "reaches s0 at" in each]
-    assert "f1.1 reaches s0 at b3 and is stored at 0; b1 and b2 refuse it" in line
+    assert "refuse" in line
+    golden("assumptions", line)
 
 
 def test_an_assumption_that_is_worth_something_else_fails(

@@ -85,13 +85,13 @@ def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
     assert find_harm(defect) is None
 
 
-def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch, capsys):
+def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch, capsys, golden):
     monkeypatch.setattr(
         "malachi_model.checker.commands.core.defects.why_harmless", lambda _: "a guess"
     )
 
     assert run(["defects", "D132", "--harm"]) == Exit.BROKEN
-    assert "D132 harms clients, but harms.toml lists it as harmless" in capsys.readouterr().err
+    golden("defects", capsys.readouterr().err, "D132", "harms.toml")
 
 
 @pytest.mark.slow_except(every=2)
