@@ -245,7 +245,12 @@ class SavedMessages:
 
 
 ERRORS = (
-    *sorted(each.name for each in Refusal.__subclasses__() if each is not Failed),
+    *sorted(
+        each.name
+        for each in Refusal.__subclasses__()
+        # The target protocol has a refusal of its own, which no call of a frontend returns.
+        if each is not Failed and each.__module__ == Refusal.__module__
+    ),
     *("no_quorum", "timeout", "unreachable"),
 )
 """The error names that a call may return, apart from those that a case injects."""

@@ -64,7 +64,7 @@ def tracer_program(settings: TracerSettings) -> bytes:
         "skew_ms": settings.skew_ms,
         "values": str(settings.has_values).lower(),
         "commands": f"~w({' '.join(each.tag for each in get_args(Command))})a",
-        "refusals": f"~w({' '.join(sorted({each.name for each in Refusal.__subclasses__()}))})a",
+        "refusals": f"~w({' '.join(_documented_refusals())})a",
     }
     bound = (
         f'source = Base.decode64!("{base64.b64encode(source).decode()}")\n'
@@ -176,3 +176,9 @@ def trace_node(
             if (is_due or REQUEST.is_made) and not is_stopping:
                 relay.send(b"stop")
                 is_stopping, deadline = True, monotonic() + DETACHING_SECONDS
+
+
+def _documented_refusals() -> list[str]:
+    """Return the names of Malachi's refusals, without those of the target protocol."""
+    kinds = Refusal.__subclasses__()
+    return sorted({each.name for each in kinds if each.__module__ == Refusal.__module__})
