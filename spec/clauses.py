@@ -7,13 +7,16 @@ from functools import cache
 from importlib.resources import files
 from types import MappingProxyType
 
+TARGET = "target"
+"""The chapter of the target protocol. The others are about the documented and the repaired one."""
 CHAPTERS = (
     *("ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
-    "repairs",
+    *("repairs", TARGET),
 )
 """In reading order; each is the name of a page beside this module."""
 
 _HEADINGS = re.compile(r"^(?=#{1,3} )", re.MULTILINE)
+_ITEMS = re.compile(r"\n(?=- |\d+\. )")
 _TRAILER = re.compile(r"(Functions|Commands|Replies|Properties): ([^.]+)\.")
 
 
@@ -67,10 +70,13 @@ def _clause_by_id() -> Mapping[str, Clause]:
     return MappingProxyType({clause.id: clause for clause in clauses()})
 
 
+def _unwrapped(paragraph: str) -> str:
+    """Return a paragraph on one line, or a list with each item on one line."""
+    return "\n".join(" ".join(item.split()) for item in _ITEMS.split(paragraph))
+
+
 def _clause(chapter: str, section: str) -> Clause:
-    heading, *paragraphs = (
-        " ".join(paragraph.split()) for paragraph in section.strip().split("\n\n")
-    )
+    heading, *paragraphs = map(_unwrapped, section.strip().split("\n\n"))
     clause_id, _, title = heading.removeprefix("### ").partition(" ")
     trailer = paragraphs.pop() if _TRAILER.match(paragraphs[-1]) else ""
     names = {kind: tuple(listed.split(", ")) for kind, listed in _TRAILER.findall(trailer)}

@@ -24,6 +24,7 @@ from malachi_model.checker.model.scopes.scopes import BEYOND, OPEN, SCOPES, scop
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
+from tests.support.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
@@ -154,7 +155,7 @@ def record_sizes(limit: int | None) -> int:
 
 
 def main(limit: int | None = None) -> str | None:
-    """Record the sizes, the listed mutants, the pictures and a page; return why not, or None."""
+    """Record the sizes, the listed mutants, the pictures and pages; return why not, or None."""
     try:
         with restored_on_error([ROOT / each for each in RECORDS]):
             left = record_sizes(limit)
@@ -163,6 +164,8 @@ def main(limit: int | None = None) -> str | None:
     print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
     renumber_survivors()
     (ROOT / "docs/reference/commands.md").write_text(manual.page(), "utf-8")
+    for path, text in derived_files().items():
+        path.write_text(text, "utf-8")
     try:
         run_command("draw")
         run_command("spec", "--break")

@@ -152,8 +152,13 @@ rect.hole { fill: none; }
 """
 
 
-def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> str:
-    """Return a sequence diagram as SVG, with a text description of each step."""
+def sequence_svg(
+    scene: SequenceDiagram, title: str, notes: Sequence[str], legend: str | None = None
+) -> str:
+    """Return a sequence diagram as SVG, with a text description of each step.
+
+    By default, the legend explains the words of the documented protocol that occur in it.
+    """
     canvas = _Canvas(scene.participants)
     canvas.draw_headings()
     for heading, step in scene.headed_steps():
@@ -162,7 +167,7 @@ def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> st
     bottom = canvas.y - 2 * EDGE
     for note in notes:
         canvas.draw_text("bad", note, EDGE, canvas.width - EDGE)
-    canvas.draw_text("legend", legend_of(scene), EDGE, canvas.width - EDGE)
+    canvas.draw_text("legend", legend or legend_of(scene), EDGE, canvas.width - EDGE)
     width, told = canvas.width, " ".join((*_alt_text_sentences(scene), *notes))
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {canvas.y}"',

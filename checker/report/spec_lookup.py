@@ -15,7 +15,7 @@ from typing import Any
 
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import unknown
-from malachi_model.spec.clauses import CHAPTERS, Clause, clauses, page
+from malachi_model.spec.clauses import CHAPTERS, TARGET, Clause, clauses, page
 
 PAGES = ("index", *CHAPTERS, "properties")
 """The pages of the specification, in reading order."""
@@ -101,7 +101,7 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 def search_words(plain: Sequence[str]) -> LookupResult:
     """Return the clauses that contain the most of these words, the most relevant first.
 
-    Raises UnknownNameError if one of the words is in no clause.
+    The target's clauses come last. Raises UnknownNameError if one of the words is in no clause.
     """
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
@@ -110,8 +110,8 @@ def search_words(plain: Sequence[str]) -> LookupResult:
     counts = {c.id: sum(c.id in where for where in found.values()) for c in clauses()}
     most = max(counts.values())
 
-    def most_relevant_first(clause: Clause) -> int:
-        return -sum(where.get(clause.id, 0) for where in found.values())
+    def most_relevant_first(clause: Clause) -> tuple[bool, int]:
+        return clause.chapter == TARGET, -sum(where.get(clause.id, 0) for where in found.values())
 
     best = sorted((each for each in clauses() if counts[each.id] == most), key=most_relevant_first)
     return LookupResult(" ".join(plain), "words", "", tuple(best))
@@ -149,10 +149,13 @@ def quoted_names() -> dict[str, tuple[Clause, ...]]:
 
 
 def clauses_with(word: str) -> tuple[Clause, ...]:
-    """Return the clauses whose title or sentence contains any form of a word, titles first."""
+    """Return the clauses whose title or sentence contains any form of a word.
+
+    Titles come first, and the target's clauses last.
+    """
     weights = dict(relevance_scores(word))
     said = (each for each in clauses() if each.id in weights)
-    return tuple(sorted(said, key=lambda each: -weights[each.id]))
+    return tuple(sorted(said, key=lambda each: (each.chapter == TARGET, -weights[each.id])))
 
 
 def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:

@@ -9,6 +9,7 @@ import pytest
 
 import malachi_model.spec.clauses
 from malachi_model.checker.tools.traceability import clauses as traceability
+from malachi_model.reference.target.messages import Unavailable
 from malachi_model.spec.clauses import (
     CHAPTERS,
     Clause,
@@ -30,6 +31,7 @@ PREFIXES = {
     "refreshing": "RFR",
     "healing": "HEA",
     "reading": "RDG",
+    "target": "TGT",
 }
 RETIRED = (("ROL", 45),)
 """Clauses that were taken out; their numbers are never given again."""
@@ -168,6 +170,7 @@ def test_every_command_is_covered() -> None:
 def test_every_refusal_is_covered() -> None:
     covered = {name for clause in clauses() for name in clause.replies}
 
+    assert Unavailable.name in refusal_names()
     assert sorted(set(refusal_names()) - covered) == []
     assert sorted(covered - set(refusal_names()) - {"eof"}) == []
 
@@ -192,6 +195,14 @@ def test_a_clause_is_read_with_all_its_parts() -> None:
         chapter="chapter",
     )
     assert second == Clause("XYZ-2", "No", "No.", "", (), (), (), (), "chapter")
+
+
+def test_a_list_in_a_clause_keeps_a_line_for_each_item() -> None:
+    text = "### XYZ-1 Do it\n\nIt is done.\n\n1. First\n   this.\n2. Then that.\n\n- One.\n- Two."
+
+    (clause,) = clauses_of("chapter", text)
+
+    assert clause.why == "1. First this.\n2. Then that.\n\n- One.\n- Two."
 
 
 def test_a_message_quotes_a_clause_by_its_id() -> None:

@@ -1,6 +1,7 @@
 """The site: every link leads somewhere, nothing comes from outside, and the search ranks well."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -288,7 +289,8 @@ def test_every_clause_is_in_its_chapter_word_for_word(whole):
         plain = str.maketrans("", "", "`* \n")
 
         assert clause.id in page.ids
-        assert (clause.sentence + clause.why).translate(plain) in page.words.translate(plain)
+        why = re.sub(r"(?m)^(?:-|\d+\.) ", "", clause.why)  # the browser draws a list's marks
+        assert (clause.sentence + why).translate(plain) in page.words.translate(plain)
 
 
 @slow

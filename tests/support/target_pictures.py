@@ -1,0 +1,142 @@
+"""The sequence diagrams of `spec/target.md`. Each is drawn from a judged run of the roles."""
+
+from contextlib import contextmanager
+
+from malachi_model.checker.model.network.actions import Deliver, Drop, LoseDisk, Stop
+from malachi_model.checker.model.network.wording import message_text
+from malachi_model.checker.report.messages import Message, ShownStep
+from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, sequence_svg
+from malachi_model.reference.target.messages import AddVnode, Describe
+from tests.support.target_stage import Stage, batch, either, kind
+
+LANES = {"p": "client", "f": "frontend", "c": "coordinator", "v": "vnode", "b": "broker"}
+"""The roles by the first letter of a node's name, from left to right."""
+ANSWERS = {
+    "Response",
+    "View",
+    "Decided",
+    "Moved",
+    "Holds",
+    "Stored",
+    "Fenced",
+    "Inventory",
+    "Joined",
+}
+POLLS = {"ListTopics", "ListCopies"}
+LEGEND = (
+    "t/r0/s0 is segment 0 of range 0 of the topic t, and p1.1 is request 1 of the client p1. "
+    "A dashed arrow is an answer, and one that ends in a cross is lost."
+)
+WITHOUT_POLLS = f"{LEGEND} ListTopics and ListCopies are left out."
+
+
+def lane(node):
+    return f"{LANES[node[0]]} {node}"
+
+
+class Film:
+    """Collects the messages of some parts of a run, each under a caption."""
+
+    def __init__(self):
+        self.stage = Stage()
+        self.steps = []
+        self.nodes = set()
+
+    def ask(self, client, frontend, operation, **faults):
+        """Let a client make a request, and deliver what follows."""
+        self.stage.player.ask(client, frontend, operation)
+        self.stage.deliver(**faults)
+
+    @contextmanager
+    def step(self, caption):
+        """Show the messages that arrive or are lost within the block."""
+        played = self.stage.player.played
+        begin = len(played)
+        yield
+        shown = [
+            self._arrow(each)
+            for each in played[begin:]
+            if isinstance(each.action, Deliver | Drop) and each.action.id.kind not in POLLS
+        ]
+        assert shown, caption
+        self.steps.append(ShownStep(caption, tuple(shown)))
+
+    def _arrow(self, played):
+        sender, to, name, _ = played.action.id
+        self.nodes |= {sender, to}
+        style = "answers" if name in ANSWERS else "says"
+        if isinstance(played.action, Drop) or to in self.stage.network.stopped:
+            style = "loses"
+        return Message(style, lane(sender), lane(to), message_text(played.message))
+
+    def svg(self, title, legend=LEGEND):
+        """Draw the steps, with a lane for each node that takes part."""
+        nodes = sorted(self.nodes, key=lambda node: (list(LANES).index(node[0]), node))
+        scene = SequenceDiagram(tuple(map(lane, nodes)), tuple(self.steps))
+        return sequence_svg(scene, title, (), legend)
+
+
+def produce():
+    film = Film()
+    with film.step("The range has no head, so the vnode opens one"):
+        film.ask("p1", "f1", batch("a"), hold=kind("Append"))
+    slow = kind("Replicate", to=film.stage.brokers()[2])
+    with film.step("The primary and one follower are a majority"):
+        film.stage.held.clear()
+        film.stage.deliver(hold=slow)
+    with film.step("The other follower may be late"):
+        film.stage.release()
+    return film.svg("A produce")
+
+
+def failover():
+    film = Film()
+    stage = film.stage
+    film.ask("p1", "f1", batch("a"), hold=kind("Append"))
+    primary, _, behind = stage.brokers()
+    with film.step(f"A batch is acknowledged, though {behind} has missed it"):
+        stage.held.clear()
+        stage.deliver(lose=kind("Replicate", to=behind))
+    stage.do(Stop(primary))
+    stage.tick("c1")
+    with film.step(f"{primary} dies. c1 has a view, suspects {primary}, and fences the head"):
+        stage.tick("c1", hold=either(kind("SendTail"), kind("ListTopics"), kind("ListCopies")))
+    with film.step("The ends differ, so the longer copy fills the shorter one"):
+        stage.release(kind("SendTail"))
+    assert stage.segment().seal.end == 1
+    return film.svg("A failover with a write-back", WITHOUT_POLLS)
+
+
+def healing():
+    film = Film()
+    stage = film.stage
+    stage.produce("a")
+    stage.roll()
+    stage.do(LoseDisk("b3"))
+    with film.step("b3 is back with a blank disk, b3#1. The segment still lists the old one"):
+        stage.tick("c1")
+    with film.step("At its next tick, c1 asks each whole copy to fill the new disk"):
+        stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
+    with film.step("The next inventory shows a whole copy"):
+        stage.release()
+    with film.step("Now c1 has it listed. b3 refuses the Remove, which is older than its copy"):
+        stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
+    assert stage.segment().moves == 1
+    return film.svg("Healing after a lost disk", WITHOUT_POLLS)
+
+
+def vnode_split():
+    film = Film()
+    with film.step("v1 gives up the topic t in one step, and sends the request on to v2"):
+        film.ask("p1", "f1", AddVnode("v2"))
+    with film.step("f2 has the old ring"):
+        film.ask("p2", "f2", Describe("t"))
+    return film.svg("A vnode split")
+
+
+PICTURES = {
+    "produce": produce,
+    "failover": failover,
+    "healing": healing,
+    "vnode-split": vnode_split,
+}

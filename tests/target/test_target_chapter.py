@@ -1,0 +1,90 @@
+"""`spec/target.md` says what the code has: its messages, values, states, numbers and pictures."""
+
+import re
+from dataclasses import fields
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES
+from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
+from malachi_model.reference.target import messages, values
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.jobs import Job
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.clauses import TARGET, clauses, page
+from tests.support.target_chapter import derived_files
+
+TEXT = page(TARGET)
+
+
+def table(heading):
+    """The rows of the table whose first column has this heading, as lists of cells."""
+    lines = re.search(rf"(?m)^\| {heading} \|.*\n.*\n((?:\|.*\n)*)", TEXT)[1].splitlines()
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]
+
+
+def names(cell):
+    return re.findall(r"`([\w-]+)`", cell)
+
+
+def field_names(kind):
+    return [each.name for each in fields(kind) if each.name != "settings"]
+
+
+def test_the_derived_tables_and_the_pictures_are_current():
+    files = derived_files()
+
+    outdated = [path.name for path, text in files.items() if path.read_text("utf-8") != text]
+
+    assert not outdated, "run `make record`"
+    assert set(re.findall(r"\(pictures/(.*)\)", TEXT)) == {it.name for it in files} - {"target.md"}
+
+
+@pytest.mark.parametrize("role", [Store, Vnode, Frontend, Coordinator])
+def test_each_field_of_a_role_is_listed_as_durable_or_not(role):
+    rows = table(f"{role.__name__.lower()}'s field")
+
+    assert [names(row[0])[0] for row in rows] == field_names(role)
+    assert tuple(names(row[0])[0] for row in rows if row[1] == "yes") == role.DURABLE
+
+
+@pytest.mark.parametrize(("heading", "kind"), [("job's field", Job), ("setting", values.Settings)])
+def test_each_field_of_a_job_and_each_setting_is_listed(heading, kind):
+    listed = [name for row in table(heading) for name in names(row[0])]
+
+    assert sorted(listed) == sorted(field_names(kind))
+
+
+@pytest.mark.parametrize("name", ["Span", "Segment", "Seal", "Log", "Topic", "Policy"])
+def test_a_value_is_listed_with_its_fields(name):
+    listed = {names(row[0])[0]: names(row[1]) for row in table("value")}
+
+    assert listed[name] == field_names(getattr(values, name))
+
+
+def test_each_operation_is_listed_with_its_fields():
+    listed = {name: names(row[1]) for row in table("operation") for name in names(row[0])}
+
+    assert listed == {kind.__name__: field_names(kind) for kind in get_args(messages.Operation)}
+
+
+def test_each_message_is_named_in_a_clause():
+    rules = " ".join(f"{it.sentence} {it.why}" for it in clauses() if it.chapter == TARGET)
+
+    unnamed = {kind.__name__ for kind in get_args(messages.Message)} - set(names(rules))
+
+    assert unnamed == {"Response"}  # the frontend's section begins with it
+
+
+def test_service_is_promised_after_the_rounds_that_the_judge_waits():
+    assert f"After {RECOVERY_ROUNDS} rounds" in TEXT
+    assert f"After {BACKLOG_ROUNDS} more rounds" in TEXT
+
+
+def test_each_known_bug_of_malachi_is_closed_by_a_difference():
+    closed = {name for row in table("in Malachi") for name in names(row[2])}
+
+    assert set(BUGS) <= closed <= {*BUGS, *(hole.name for hole in HOLES)}
