@@ -72,7 +72,7 @@ GROUPS = MappingProxyType(
             "check": "Check every invariant in every state of the model.",
             "compare": "Show how two versions of the specification differ.",
             "prove": "Prove the invariants for every offset and size, with Z3.",
-            "simulate": "Take random walks through one scope.",
+            "simulate": "Play random runs of whole clusters, or walks through one scope.",
             "scopes": "List the scopes that `check` can search, with their sizes.",
         },
         "Test an implementation": {

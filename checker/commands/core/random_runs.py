@@ -9,7 +9,9 @@ from itertools import count, takewhile
 from pathlib import Path
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally
+from malachi_model.checker.model.network.races import RACES
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally, TargetProtocol
 from malachi_model.checker.model.scopes.naming import (
     changed_settings,
     name_of_run,
@@ -29,14 +31,17 @@ from malachi_model.checker.support.wording import counted
 Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 """Plays samples, and yields the index and the tally of each as it ends."""
 REPAIRED = Protocol(frozenset(REPAIRS))
+TARGET = TargetProtocol()
 SAMPLE = 20
 """How many seeds are handed to a core at once."""
 
 
-def make_samples(protocol: Protocol, seeds: range, deadline: float | None = None) -> list[Sample]:
+def make_samples(
+    protocol: Protocol | TargetProtocol, seeds: range, deadline: float | None = None
+) -> list[Sample]:
     """Divide seeds into samples: the batches of random runs that a core plays at a time."""
     parts = (seeds[at : at + SAMPLE] for at in range(0, len(seeds), SAMPLE))
-    return [Sample(protocol.repairs, each, deadline) for each in parts]
+    return [protocol.sample(each, deadline) for each in parts]
 
 
 def local_player(workers: int) -> Playing:
@@ -111,30 +116,13 @@ class Sampled:
 
     def lines(self) -> Iterator[str]:
         """Yield how many random runs were played, and whether one broke an invariant."""
-        tally, kind = self.tally, {"": "documented", " --repaired": "repaired"}.get(self.options)
-        runs = f"{counted(tally.runs, 'random run')} of the {kind or 'partly repaired'} protocol"
-        if tally.failing is not None:
-            yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
-            again = f"malachi-model simulate{self.options} --seed {tally.failing} --walks 1"
-            yield f"Play it again: {again}"
-        elif not self.is_complete:
-            yield f"Sampled: {runs}, and not all that were asked for."
-        else:
-            holes = f" outside {counted(len(tally.holes), 'known hole')}" if tally.holes else ""
-            yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
+        kind = {"": "documented", " --repaired": "repaired"}.get(self.options, "partly repaired")
+        return _verdict_lines(self, kind)
 
     def as_json(self) -> dict[str, object]:
         """Return the result of the random runs as the field `sampled` of a JSON report."""
-        tally = self.tally
-        content = {
-            "repairs": [each for each in REPAIRS if each in self.protocol.repairs],
-            "runs": tally.runs,
-            "acts": tally.acts,
-            "is_complete": self.is_complete,
-            "holes": dict(sorted(tally.holes.items())),
-            "failing_seed": tally.failing,
-        }
-        return {"sampled": content}
+        repairs = [each for each in REPAIRS if each in self.protocol.repairs]
+        return {"sampled": {"repairs": repairs} | _tally_json(self)}
 
     def confirm(self, failure: Scope, folder: Path | None) -> Report:
         """Search the failing run to confirm it, save it to any `folder`, and return the report."""
@@ -167,3 +155,68 @@ class Sampled:
         write_file(
             folder / f"seed-{self.tally.failing}.scope.txt", "\n".join(lines) + "\n", parents=True
         )
+
+
+@dataclass(frozen=True, slots=True)
+class TargetSampled:
+    """The result of one command's random runs of the target protocol."""
+
+    protocol: TargetProtocol
+    tally: Tally
+    is_complete: bool
+    """Whether all runs that were asked for have ended."""
+    options: str = " --protocol target"
+
+    def shrink_failure(self) -> Run | None:
+        """Return the failing run, shrunk; None if none failed. `target_runs` shows it."""
+        if (seed := self.tally.failing) is None:
+            return None
+        run = self.protocol.shrink_run(seed)
+        if not run.broken:
+            raise InternalError(f"the random run of seed {seed} fails, but not a second time")
+        return run
+
+    def lines(self) -> Iterator[str]:
+        """Yield how many random runs were played, and whether one broke an invariant."""
+        return _verdict_lines(self, "target")
+
+    def race_lines(self) -> Iterator[str]:
+        """Yield a table of how many runs reached each race, and in how many service was due."""
+        tally = self.tally
+        rows = [(name, tally.races[name], said) for name, said in RACES.items()]
+        rows.append(("service", tally.served, "service was due after the last fault, and judged"))
+        width = max(len(name) for name, _, _ in rows)
+        yield f"{'reached':<{width}} {'runs':>9}"
+        for name, runs, said in rows:
+            yield f"{name:<{width}} {runs:>9,} {runs / max(tally.runs, 1):>6.1%}  {said}"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the result of the random runs as the field `sampled` of a JSON report."""
+        content = {"protocol": "target", "repairs": []} | _tally_json(self)
+        races = {name: self.tally.races[name] for name in RACES}
+        return {"sampled": content | {"races": races, "service_due": self.tally.served}}
+
+
+def _verdict_lines(sampled: Sampled | TargetSampled, kind: str) -> Iterator[str]:
+    tally = sampled.tally
+    runs = f"{counted(tally.runs, 'random run')} of the {kind} protocol"
+    if tally.failing is not None:
+        yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
+        again = f"malachi-model simulate{sampled.options} --seed {tally.failing} --walks 1"
+        yield f"Play it again: {again}"
+    elif not sampled.is_complete:
+        yield f"Sampled: {runs}, and not all that were asked for."
+    else:
+        holes = f" outside {counted(len(tally.holes), 'known hole')}" if tally.holes else ""
+        yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
+
+
+def _tally_json(sampled: Sampled | TargetSampled) -> dict[str, object]:
+    tally = sampled.tally
+    return {
+        "runs": tally.runs,
+        "acts": tally.acts,
+        "is_complete": sampled.is_complete,
+        "holes": dict(sorted(tally.holes.items())),
+        "failing_seed": tally.failing,
+    }

@@ -67,7 +67,15 @@ from malachi_model.checker.support.wording import counted, unknown
     " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json). Without"
     " SCOPE, only a failing run is saved, and also as entries for scopes.toml (.scope.txt).",
 )
-@options.repair_options
+@click.option(
+    "-v",
+    "--verbose",
+    "is_verbose",
+    is_flag=True,
+    help="With --protocol target, count the runs that reach each race, and those in which service"
+    " is due.",
+)
+@options.protocol_options
 @options.sharing_options()
 @options.format_option
 def simulate_command(
@@ -81,20 +89,26 @@ def simulate_command(
     address: str | None,
     shard: Shard | None,
     form: options.Format,
+    *,
+    is_target: bool,
+    is_verbose: bool,
 ) -> int:
     """Play random runs of whole clusters, or take random walks through SCOPE.
 
     Without SCOPE, each seed draws a cluster and up to 30 acts of every kind, on all cores. Every
     invariant is checked after each step, and a failure is shrunk. A pass proves nothing: `check`
     searches every state of a scope. To test your own frontend at random, use `cluster`.
+
+    With --protocol target, a seed draws requests, timers, faults and the order of messages. Once
+    the faults end, the cluster has to serve and heal.
     """
     WATCHDOG.limit(max_seconds)
+    refuse_misplaced_options(name, is_target=is_target, is_verbose=is_verbose)
     if name is None:
         from malachi_model.checker.commands.core.simulate_clusters import Simulating  # noqa: PLC0415 - slow to import
 
-        if click.get_current_context().get_parameter_source("steps") is ParameterSource.COMMANDLINE:
-            raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
-        return Simulating(repairs, seed, walks, max_seconds, shard).run(address, folder, form)
+        simulating = Simulating(repairs, seed, walks, max_seconds, shard, is_target, is_verbose)
+        return simulating.run(address, folder, form)
     if address is not None or shard:
         raise click.UsageError(f"--scheduler and --shard share random runs: leave out {name}")
     scopes, walks = scopes_named([name]), walks or 100
@@ -126,6 +140,17 @@ def simulate_command(
     if report.stopped_by is not None:
         return Exit.UNFINISHED
     return Exit.OK if report.steps else Exit.UNDETERMINED
+
+
+def refuse_misplaced_options(name: str | None, *, is_target: bool, is_verbose: bool) -> None:
+    """Raise UsageError for an option that does not go with the SCOPE, or needs one."""
+    source = click.get_current_context().get_parameter_source("steps")
+    if name is None and source is ParameterSource.COMMANDLINE:
+        raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
+    if is_verbose and (name is not None or not is_target):
+        raise click.UsageError("-v is for the random runs of --protocol target, without a SCOPE")
+    if is_target and name is not None and not name.startswith("target-"):
+        raise click.UsageError(f"{name} is no scope of the target protocol: leave it out")
 
 
 def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:

@@ -4,14 +4,15 @@ import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from malachi_model.checker.commands.core import random_runs
-from malachi_model.checker.commands.core.random_runs import Playing, Sampled
+from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.sampling.campaign import Protocol, Tally
+from malachi_model.checker.model.sampling.campaign import Protocol, Tally, TargetProtocol
 from malachi_model.checker.model.scopes.naming import RUN
-from malachi_model.checker.report import counterexamples
+from malachi_model.checker.report import counterexamples, target_runs
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
@@ -25,6 +26,16 @@ ROUND = 20_000
 ENDLESS = 1 << 48
 
 
+class Shown(NamedTuple):
+    """The parts of the report that depend on the protocol."""
+
+    scope: str
+    lines: list[str]
+    unfired: list[str]
+    trace: dict[str, object] | None = None
+    """The counterexample as JSON."""
+
+
 @dataclass(frozen=True, slots=True)
 class Simulating:
     """The random runs that a command line asks for."""
@@ -34,10 +45,13 @@ class Simulating:
     runs: int | None
     max_seconds: float | None
     shard: Shard | None
+    is_target: bool = False
+    is_verbose: bool = False
 
     def run(self, address: str | None, folder: Path | None, form: Format) -> Exit:
         """Play the runs here or on a scheduler's workers, report them, and return the exit code."""
         begun = time.monotonic()
+        protocol = random_runs.TARGET if self.is_target else Protocol(frozenset(self.repairs))
         with ExitStack() as stack:
             playing = random_runs.local_player(cores())
             if address is not None:
@@ -45,20 +59,31 @@ class Simulating:
 
                 playing = stack.enter_context(connect_player(address))
             stack.enter_context(REQUEST)
-            sampled = self._play(playing)
-        self._report(sampled, folder, form, time.monotonic() - begun)
+            played = self._play(protocol, playing)
+        seconds = time.monotonic() - begun
+        sampled: Sampled | TargetSampled
+        if isinstance(protocol, TargetProtocol):
+            sampled = TargetSampled(protocol, *played)
+            shown = show_target_runs(sampled, folder, is_verbose=self.is_verbose)
+        else:
+            sampled = Sampled(protocol, *played)
+            shown = show_runs(sampled, folder)
+        self._report(sampled, shown, form, seconds)
         if sampled.tally.failing is not None:
             return Exit.BROKEN
         return Exit.OK if sampled.is_complete else Exit.UNFINISHED
 
-    def _play(self, playing: Playing) -> Sampled:
-        """Play until the seeds or the time are used up, a run fails, or an interrupt comes."""
+    def _play(self, protocol: Protocol | TargetProtocol, playing: Playing) -> tuple[Tally, bool]:
+        """Play until the seeds or the time are used up, a run fails, or an interrupt comes.
+
+        Return the tally, and whether all runs that were asked for have ended.
+        """
         count = self.runs or (ENDLESS if self.max_seconds else RUNS)
         seeds = range(self.first, self.first + count)
         seeds = seeds[self.shard.number - 1 :: self.shard.total] if self.shard else seeds
         if not seeds:
             raise CommandError(f"{self.shard} has no seeds: give more --walks", Exit.NOTHING)
-        protocol, total = Protocol(frozenset(self.repairs)), Tally()
+        total = Tally()
         deadline = self.max_seconds and time.time() + self.max_seconds
         while total.runs < len(seeds) and total.failing is None:
             some = seeds[total.runs : total.runs + ROUND]
@@ -68,17 +93,19 @@ class Simulating:
             if tally.runs < len(some):
                 break
         is_time_up = count == ENDLESS and time.time() > (deadline or 0) and not REQUEST.is_made
-        return Sampled(protocol, total, total.runs == len(seeds) or (is_time_up and total.runs > 0))
+        return total, total.runs == len(seeds) or (is_time_up and total.runs > 0)
 
-    def _report(self, sampled: Sampled, folder: Path | None, form: Format, seconds: float) -> None:
-        """Print the result; shrink and show any failing run, and save it if `folder` is set."""
-        tally, failure = sampled.tally, sampled.shrink_failure()
-        trace = failure and sampled.confirm(failure, folder).trace
-        verdict = "broken" if trace else "unbroken"
+    def _report(
+        self, sampled: Sampled | TargetSampled, shown: Shown, form: Format, seconds: float
+    ) -> None:
+        """Print the result of the runs, with what is shown of them."""
+        tally = sampled.tally
+        verdict = "unbroken" if tally.failing is None else "broken"
+        is_ended = sampled.is_complete or tally.failing is not None
         if form == "json":
-            is_cut_short = not (sampled.is_complete or trace or REQUEST.is_made)
+            is_cut_short = not (is_ended or REQUEST.is_made)
             content: dict[str, object] = {
-                "scope": failure.name if failure else RUN,
+                "scope": shown.scope,
                 "verdict": verdict,
                 "seed": self.first,
                 "walks": tally.runs,
@@ -86,24 +113,46 @@ class Simulating:
                 "rests": 0,
                 "seconds": round(seconds, 3),
                 "goals": [],
-                "unfired_rules": [it for it in ACTS if ACTS[it].kind and it not in tally.reached],
+                "unfired_rules": shown.unfired,
                 "stopped_by": "max_seconds" if is_cut_short and self.max_seconds else None,
             }
-            if failure and trace:
-                shown = counterexamples.displayed_trace(failure, trace)
-                content["trace"] = counterexamples.trace_json(shown)
+            if shown.trace is not None:
+                content["trace"] = shown.trace
             shard = self.shard.as_json() if self.shard else {}
             write_json("simulate", content | sampled.as_json() | shard)
             return
-        for hole, runs in tally.holes.most_common():
-            say(f"  {hole} ended {counted(runs, 'run')}")
-        if failure and trace:
-            say(counterexamples.trace_report(failure, trace, failure.command))
-        if failure and folder:
-            stem = folder / f"seed-{tally.failing}"
-            say(f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt")
-        for line in (*sampled.lines(), *([self.shard.partial_warning()] if self.shard else ())):
+        for line in (*shown.lines, *sampled.lines()):
             say(line)
-        totals = f"{counted(tally.runs, 'run')}, {counted(tally.acts, 'act')}"
-        word = verdict if trace or sampled.is_complete else "unfinished"
-        say(f"{word}: {totals}, from seed {self.first}, {seconds:.1f} s")
+        if self.shard:
+            say(self.shard.partial_warning())
+        acts = counted(tally.acts, "request" if self.is_target else "act")
+        totals = f"{counted(tally.runs, 'run')}, {acts}, from seed {self.first}"
+        say(f"{verdict if is_ended else 'unfinished'}: {totals}, {seconds:.1f} s")
+
+
+def show_runs(sampled: Sampled, folder: Path | None) -> Shown:
+    """Name the holes that ended runs. Shrink any failing run, and save it if `folder` is set."""
+    tally, failure = sampled.tally, sampled.shrink_failure()
+    lines = [f"  {hole} ended {counted(runs, 'run')}" for hole, runs in tally.holes.most_common()]
+    unfired = [it for it in ACTS if ACTS[it].kind and it not in tally.reached]
+    if failure is None:
+        return Shown(RUN, lines, unfired)
+    trace = sampled.confirm(failure, folder).trace
+    assert trace is not None
+    lines.append(counterexamples.trace_report(failure, trace, failure.command))
+    if folder is not None:
+        stem = folder / f"seed-{tally.failing}"
+        lines.append(f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt")
+    as_json = counterexamples.trace_json(counterexamples.displayed_trace(failure, trace))
+    return Shown(failure.name, lines, unfired, as_json)
+
+
+def show_target_runs(sampled: TargetSampled, folder: Path | None, *, is_verbose: bool) -> Shown:
+    """Count the races if asked to. Shrink any failing run, and save it if `folder` is set."""
+    lines = list(sampled.race_lines()) if is_verbose else []
+    failure = sampled.shrink_failure()
+    if failure is None:
+        return Shown("target", lines, [])
+    lines += target_runs.counterexample_lines(failure)
+    del folder
+    return Shown("target", lines, [], target_runs.counterexample_json(failure))

@@ -35,6 +35,8 @@ from malachi_model.spec.vocabulary import (
     VnodeId,
 )
 
+_CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
+
 NAMES = (TopicName("t"), TopicName("u"))
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""

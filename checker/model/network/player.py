@@ -25,6 +25,8 @@ class Player:
         self.truth = self.judge.truth
         self.races = Races(self.network, self.truth)
         self.played: list[Played] = []
+        self.current: Action | None = None
+        """The action that was begun last. If a role raises, it is not in `played`."""
         self.breaches: list[Breach] = []
         self._numbers: Counter[Address] = Counter()
 
@@ -33,6 +35,7 @@ class Player:
         if isinstance(action, Ask):
             client, number = action.request
             self._numbers[client] = max(self._numbers[client], number)
+        self.current = action
         played = self.network.do(action)
         self.played.append(played)
         breaches = self.judge.observe(played)

@@ -1,20 +1,26 @@
 """Plays the run of a seed, or a script of actions again, and shrinks a run that fails."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
 from malachi_model.checker.model.network.drawing import Dice, Drawer, draw_layout
 from malachi_model.checker.model.network.nodes import Layout, Roles
-from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.values import replace
 
+_CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
+
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
+
+
+Line = tuple[Action | Serve, Message | None]
+"""A line of a script, with the message that it delivered or lost in the original run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +37,20 @@ class Run:
         """The names of the invariants that its last step breaks."""
         return frozenset(breach.invariant for breach in self.player.breaches)
 
+    def lines(self) -> list[Line]:
+        """Return the script, with the message that each line delivered or lost."""
+        sent = dict(envelope for each in self.player.played for envelope in each.sent)
+        return [
+            (line, sent[line.id] if isinstance(line, Deliver | Drop) else None)
+            for line in self.script
+        ]
+
 
 def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     """Draw and play the run of a seed, up to its first breach."""
     dice = Dice(seed)
     drawer = Drawer(dice, Player(draw_layout(dice), roles))
-    with suppress(BreachError):
+    with playing(drawer.player, f"the random run of seed {seed}"):
         drawer.play()
     return Run(drawer.player, tuple(drawer.script), drawer.was_due)
 
@@ -44,19 +58,21 @@ def play_seed(seed: int, roles: Roles = Roles()) -> Run:
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
     """Play a script up to its first breach. Raises ValueError at an action that cannot happen."""
     player, was_due = Player(layout, roles), False
-    with suppress(BreachError):
-        for place, line in enumerate(script, 1):
+    taken: list[Action | Serve] = []
+    with playing(player, "the script"):
+        for line in script:
+            taken.append(line)
             if isinstance(line, Serve):
                 was_due = Service(player, line).play()
             elif player.network.is_possible(line):
                 player.do(line)
             else:
-                raise ValueError(f"step {place} cannot happen: {line}")
-    return Run(player, tuple(script), was_due)
-
-
-Line = tuple[Action | Serve, Message | None]
-"""A line of a script, with the message that it delivered or lost in the original run."""
+                break
+        else:
+            return Run(player, tuple(taken), was_due)
+    if not player.breaches:
+        raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
+    return Run(player, tuple(taken), was_due)
 
 
 def shrink(failed: Run) -> Run:
@@ -68,8 +84,7 @@ def shrink(failed: Run) -> Run:
     service = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
     lines: list[Line] = [(each.action, each.message) for each in failed.player.played]
     if failed.broken & service:
-        messages = {id(each.action): each.message for each in failed.player.played}
-        lines = [(line, messages.get(id(line))) for line in failed.script]
+        lines = failed.lines()
     best, budget = failed, MOST_SHRINKING_STEPS
     for size in _sizes(len(lines)):
         start = len(lines) - size
@@ -93,7 +108,7 @@ def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Li
     """Play those lines that can still happen, and return the run with them."""
     player = Player(original.network.layout, original.network.roles)
     kept: list[Line] = []
-    with suppress(BreachError):
+    with playing(player, "a shorter form of the run"):
         for line, message in lines:
             if isinstance(line, Serve):
                 kept.append((line, None))

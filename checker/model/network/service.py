@@ -24,6 +24,8 @@ from malachi_model.reference.target.messages import Consume, Operation, Result
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.vocabulary import START, ConsumeCursor, Page, RangeId, TopicName
 
+_CACHE_IGNORES = ("Random",)  # its draws follow from the seed
+
 RECOVERY_ROUNDS = 3
 """A request that is made this many rounds after the last fault has to succeed, within its round."""
 BACKLOG_ROUNDS = 20

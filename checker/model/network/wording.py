@@ -303,6 +303,11 @@ def answers_of(played: Played) -> list[str]:
 def run_lines(played: Sequence[Played], breaches: Sequence[Breach] = ()) -> Iterator[str]:
     """Yield a numbered line for each step of a run, and then the harm."""
     yield from numbered([step_text(each) for each in played])
+    yield from harm_lines(played, breaches)
+
+
+def harm_lines(played: Sequence[Played], breaches: Sequence[Breach]) -> Iterator[str]:
+    """Yield the breaches of a run's last step, after the answers that this step sends."""
     if played and breaches:
         yield from (f"It sends {answer}" for answer in answers_of(played[-1]))
     yield from (f"This breaks {each.invariant}: {printable(each.harm)}." for each in breaches)

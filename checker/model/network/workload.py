@@ -1,7 +1,7 @@
 """Draws what clients ask for. They may name any topic or range, also a retired or deleted one."""
 
 from collections.abc import Mapping, Sequence
-from random import Random
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.reference.keyspace import are_buddies
@@ -40,6 +40,9 @@ from malachi_model.spec.vocabulary import (
 )
 from malachi_model.spec.vocabulary import Sequence as Seq
 
+if TYPE_CHECKING:
+    from random import Random  # the cache of verdicts could not follow it
+
 KEYS = (None, b"a", b"b", b"c", b"d", b"e")
 GROUPS = (Group("g"), Group("h"))
 KINDS: Mapping[str, int] = {
@@ -61,7 +64,7 @@ class Workload:
     """The requests of one run, or of one phase of it."""
 
     def __init__(
-        self, dice: Random, truth: Truth, names: Sequence[TopicName], kinds: Sequence[str]
+        self, dice: "Random", truth: Truth, names: Sequence[TopicName], kinds: Sequence[str]
     ) -> None:
         self.dice = dice
         self.truth = truth

@@ -11,6 +11,9 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
 from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
@@ -34,6 +37,7 @@ class Tally:
 
     runs: int = 0
     acts: int = 0
+    """Of the target protocol: the requests of clients."""
     steps: int = 0
     reached: set[str] = field(default_factory=set)
     """The names of the acts and messages that ran, and the kinds of the faults that hit."""
@@ -41,6 +45,10 @@ class Tally:
     """For each known hole, the number of runs that it has ended."""
     failing: int | None = None
     """The lowest seed whose run breaks an invariant that no known hole explains."""
+    races: Counter[str] = field(default_factory=Counter)
+    """For each race of the target protocol, the number of runs that have reached it."""
+    served: int = 0
+    """In how many runs of the target protocol service was due, and so was judged."""
 
     @staticmethod
     def sum_of(tallies: Iterable["Tally"]) -> "Tally":
@@ -51,6 +59,8 @@ class Tally:
             total.steps += each.steps
             total.reached |= each.reached
             total.holes += each.holes
+            total.races += each.races
+            total.served += each.served
             total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var]
         return total
 
@@ -92,6 +102,23 @@ class Protocol:
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
 
+    def count_run(self, seed: int, tally: Tally) -> None:
+        """Play a seed's run, and add it to a tally."""
+        player = self.play(seed)
+        tally.runs += 1
+        tally.acts += sum(bool(each.step.line) for each in player.played)
+        tally.steps += len(player.played)
+        tally.reached |= player.reached
+        if self.new_violations(player):
+            tally.failing = seed
+            return
+        hole_of = partial(self.tolerance.hole_of, opened=player.history.holes)
+        tally.holes.update({*filter(None, map(hole_of, player.broken))})
+
+    def sample(self, seeds: range, deadline: float | None) -> "Sample":
+        """Return the request to play some seeds."""
+        return Sample(self.repairs, seeds, deadline)
+
     def shrink_run(self, seed: int) -> Script:
         """Return a short script that breaks one of the invariants that a seed's run breaks."""
         failed = self.play(seed)
@@ -103,6 +130,32 @@ class Protocol:
 
 
 @dataclass(frozen=True, slots=True)
+class TargetProtocol:
+    """The roles that random runs of the target protocol are played on. No breach is excused."""
+
+    roles: Roles = field(default_factory=Roles)
+
+    def count_run(self, seed: int, tally: Tally) -> None:
+        """Play a seed's run, and add it to a tally. Raises ModelError if a role misbehaves."""
+        run = play_seed(seed, self.roles)
+        tally.runs += 1
+        tally.acts += sum(isinstance(each.action, Ask) for each in run.player.played)
+        tally.steps += len(run.player.played)
+        tally.races.update(run.player.races.reached)
+        tally.served += run.was_due
+        if run.broken:
+            tally.failing = seed
+
+    def sample(self, seeds: range, deadline: float | None) -> "Sample":
+        """Return the request to play some seeds."""
+        return Sample(frozenset(), seeds, deadline, self)
+
+    def shrink_run(self, seed: int) -> Run:
+        """Return a short run that breaks one of the invariants that a seed's run breaks."""
+        return shrink(play_seed(seed, self.roles))
+
+
+@dataclass(frozen=True, slots=True)
 class Sample:
     """A request to play some seeds, which any process can carry out."""
 
@@ -110,25 +163,20 @@ class Sample:
     seeds: range
     deadline: float | None = None
     """The time since the epoch after which no further run begins."""
+    target: TargetProtocol | None = None
+    """The protocol, if it is not the documented one with `repairs`."""
 
     def __str__(self) -> str:
         return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
 
     def play(self, _show: Callable[[str], None] | None = None) -> Tally:
         """Play the seeds in order until a failure, an interrupt or the deadline; count results."""
-        protocol, tally = Protocol(self.repairs), Tally()
+        protocol, tally = self.target or Protocol(self.repairs), Tally()
         with collector_paused():
             for seed in self.seeds:
                 if REQUEST.is_made or time.time() > (self.deadline or float("inf")):
                     break
-                player = protocol.play(seed)
-                tally.runs += 1
-                tally.acts += sum(bool(each.step.line) for each in player.played)
-                tally.steps += len(player.played)
-                tally.reached |= player.reached
-                if protocol.new_violations(player):
-                    tally.failing = seed
+                protocol.count_run(seed, tally)
+                if tally.failing is not None:
                     break
-                hole_of = partial(protocol.tolerance.hole_of, opened=player.history.holes)
-                tally.holes.update({*filter(None, map(hole_of, player.broken))})
         return tally

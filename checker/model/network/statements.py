@@ -1,0 +1,32 @@
+"""The invariants of the target protocol by name, and the clause and sentence of each."""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+
+INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
+}
+CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)")
+
+
+class Statement(NamedTuple):
+    """What a docstring says in its first line."""
+
+    clause: str
+    """The first clause that it cites."""
+    sentence: str
+
+
+def statement_in(function: Callable[..., object]) -> Statement:
+    """Return the first line of a function's docstring, which begins with its clauses."""
+    found = CITING.match(function.__doc__ or "")
+    return Statement("", function.__doc__ or "") if found is None else Statement(*found.groups())
+
+
+def statement_of(invariant: str) -> Statement:
+    """Return the clause and the sentence of an invariant."""
+    return statement_in(INVARIANTS[invariant])

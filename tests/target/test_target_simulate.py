@@ -1,0 +1,137 @@
+"""`simulate --protocol target`, as its users see it."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core import random_runs, simulate_clusters
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.races import RACES
+from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.sampling.campaign import TargetProtocol
+from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.target import store
+from malachi_model.reference.target.messages import Append, Send, Stored
+from tests.support.schemas import validator
+
+SIMULATE = ["simulate", "--protocol", "target"]
+
+
+@pytest.fixture(autouse=True)
+def _one_core(monkeypatch):
+    monkeypatch.setattr(simulate_clusters, "cores", lambda: 1)
+
+
+def on_append(mistake):
+    """Return roles whose store makes a mistake when a batch arrives."""
+
+    def step(node, event):
+        if isinstance(getattr(event, "message", None), Append):
+            return mistake(node, event)
+        return store.step(node, event)
+
+    return Roles(store=step)
+
+
+def acknowledge_at_once(node, event):
+    segment = event.message.segment
+    return node, (Send(event.sender, Stored(event.message.request, segment.id, segment.start)),)
+
+
+def reported(capsys, *arguments):
+    code = run([*SIMULATE, *arguments, "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+    validator("simulate").validate(report)
+    return code, report
+
+
+@pytest.mark.slow
+def test_shards_count_the_same_races_as_the_whole(capsys):
+    whole, first, second = (
+        reported(capsys, "--walks", "4", *shard)[1]["sampled"]
+        for shard in ([], ["--shard", "1/2"], ["--shard", "2/2"])
+    )
+
+    assert whole["runs"] == first["runs"] + second["runs"] == 4
+    assert whole["service_due"] == first["service_due"] + second["service_due"] > 0
+    assert whole["races"] == {name: first["races"][name] + second["races"][name] for name in RACES}
+    assert any(whole["races"].values())
+
+
+def test_verbose_has_a_row_for_each_race_and_for_service(capsys):
+    assert run([*SIMULATE, "--walks", "1", "-v"]) == Exit.OK
+    lines = capsys.readouterr().out.splitlines()
+
+    assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "service"]
+    assert "1 random run of the target protocol broke no invariant" in lines[-2]
+
+
+def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkeypatch):
+    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+
+    assert run(SIMULATE) == Exit.BROKEN
+    said = capsys.readouterr().out
+    code, report = reported(capsys)
+
+    assert "This breaks a_producer_is_told_where_its_records_are: " in said
+    assert f"simulate --protocol target --seed {report['sampled']['failing_seed']} " in said
+    assert code == Exit.BROKEN
+    assert len(report["trace"]["steps"]) < 15
+
+
+def test_a_shrunk_script_plays_again_to_the_same_breach():
+    roles = on_append(acknowledge_at_once)
+    failed = next(each for seed in range(20) if (each := play_seed(seed, roles)).broken)
+
+    short = shrink(failed)
+    again = play_script(short.player.network.layout, short.script, roles)
+
+    assert again.player.breaches == short.player.breaches
+    assert again.broken & failed.broken
+
+
+@pytest.mark.parametrize(
+    ("mistake", "said"),
+    [
+        (lambda node, _: node, "on Append, the store returns Store("),
+        (lambda _, __: (None, ()), "on Append, the store returns (None, ()): return a Store"),
+        (lambda node, event: (node, ((event.sender, 7),)), "on Append, the store sends ('f"),
+        (
+            lambda node, event: store.step(replace(node, copies=None), event),
+            "reference/target/store.py:",
+        ),
+    ],
+)
+def test_a_role_that_misbehaves_is_the_users_error(mistake, said, capsys, monkeypatch):
+    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(mistake)))
+
+    assert run(SIMULATE) == Exit.USAGE
+    error = capsys.readouterr().err
+
+    assert said in error.splitlines()[0]
+    assert ": Append" in error.partition("^ the error occurs in this step")[0].splitlines()[-2]
+
+
+@pytest.mark.parametrize(
+    "arguments", [["simulate", "-v"], ["simulate", "race", "--protocol", "target"]]
+)
+def test_what_does_not_go_together_is_refused(arguments, capsys):
+    assert run(arguments) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1
+
+
+@pytest.mark.slow
+def test_the_tally_of_a_batch_is_cached(tmp_path, monkeypatch, capsys):
+    monkeypatch.delenv(SWITCH)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    (sample,) = random_runs.make_samples(random_runs.TARGET, range(2))
+
+    with Searches() as searches:
+        ((_, played),) = searches.run_all([], 1, [sample])
+
+        assert capsys.readouterr().err == ""
+        assert searches._cached_tally(sample) == played  # noqa: SLF001
+        assert searches._cached_tally(replace(sample, target=None)) is None  # noqa: SLF001
