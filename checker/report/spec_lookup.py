@@ -149,13 +149,10 @@ def quoted_names() -> dict[str, tuple[Clause, ...]]:
 
 
 def clauses_with(word: str) -> tuple[Clause, ...]:
-    """Return the clauses whose title or sentence contains any form of a word.
-
-    Titles come first, and the target's clauses last.
-    """
+    """Return the clauses whose title or sentence contains any form of a word, titles first."""
     weights = dict(relevance_scores(word))
     said = (each for each in clauses() if each.id in weights)
-    return tuple(sorted(said, key=lambda each: (each.chapter == TARGET, -weights[each.id])))
+    return tuple(sorted(said, key=lambda each: -weights[each.id]))
 
 
 def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
