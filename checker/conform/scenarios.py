@@ -23,7 +23,13 @@ from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import new_call_run
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
-from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
+from malachi_model.checker.model.cases.case_types import (
+    CallCase,
+    CallStep,
+    Heading,
+    Plane,
+    TargetCase,
+)
 from malachi_model.checker.model.cases.machine import MadeCall, encode_args, parse_open_options
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.spec.commands import Command
@@ -186,8 +192,9 @@ def of_text(name: str, text: str) -> Scenario:
     """Parse the text of a case file, and return it as a scenario. Raises MalformedError."""
     case = parse(text)
     if not isinstance(case, CallCase):
+        table = "[target]" if isinstance(case, TargetCase) else "[world]"
         raise MalformedError(
-            "this case has a [world]; only a case with a [plane] can test a broker"
+            f"this case has a {table}; only a case with a [plane] can test a broker"
         )
     return scenario_of_case(name, case)
 

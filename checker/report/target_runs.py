@@ -1,21 +1,17 @@
-"""Outputs a run of the target protocol that breaks an invariant, as text and as JSON."""
+"""Outputs a run of the target protocol that breaks an invariant, as text, JSON or a case."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.statements import statement_of
-
-SERVING = "the faults end: in rounds, timers fire, clients make requests, and all messages arrive"
+from malachi_model.checker.support.output import write_file
 
 
 def script_lines(run: Run) -> list[str]:
-    """Return a line for each line of a run's script. A phase without faults is one line."""
-    return [
-        SERVING if isinstance(line, Serve) else wording.action_text(line, message)
-        for line, message in run.lines()
-    ]
+    """Return a line for each line of a run's script."""
+    return [wording.line_text(line, message) for line, message in run.lines()]
 
 
 def counterexample_lines(run: Run) -> Iterator[str]:
@@ -36,3 +32,14 @@ def counterexample_json(run: Run) -> dict[str, object]:
     clause, sentence = statement_of(breach.invariant)
     law = {"name": breach.invariant, "clause": clause, "sentence": sentence}
     return {"steps": steps, "law": law, "remark": breach.harm}
+
+
+def save_run(folder: Path, run: Run, name: str, about: str, defect: str | None = None) -> Path:
+    """Write a run to a folder as a case, and return the file."""
+    from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.case_types import Heading  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.target_cases import case_of_run  # noqa: PLC0415 - slow to import
+
+    path = folder / f"{name}.toml"
+    write_file(path, case_to_toml(case_of_run(run, Heading(name, about), defect)), parents=True)
+    return path

@@ -371,6 +371,10 @@ def test_each_published_schema_is_a_schema_that_names_itself(name: str) -> None:
         "history": ("format", "malachi-history/1"),
         "itf": ("#meta", None),
     }
+    if name == "target":
+        # A message has no header.
+        assert schema["$ref"] == "#/$defs/Message"
+        return
     if name == "recording":
         header = schema["$defs"]["header"]
         assert header["properties"]["format"] == {"const": "malachi-trace/1"}

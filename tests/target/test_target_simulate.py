@@ -82,6 +82,18 @@ def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkey
     assert len(report["trace"]["steps"]) < 15
 
 
+def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+
+    assert run([*SIMULATE, "--out", str(tmp_path)]) == Exit.BROKEN
+    (path,) = tmp_path.iterdir()
+    assert f"Saved as a case in {path}" in capsys.readouterr().out
+
+    assert 'law = "a_producer_is_told_where_its_records_are"' in path.read_text("utf-8")
+    assert run(["run", str(path)]) == Exit.USAGE
+    assert "Stored #1 is not in flight" in capsys.readouterr().err
+
+
 def test_a_shrunk_script_plays_again_to_the_same_breach():
     roles = on_append(acknowledge_at_once)
     failed = next(each for seed in range(20) if (each := play_seed(seed, roles)).broken)

@@ -21,6 +21,7 @@ from malachi_model.checker.model.scopes.naming import (
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
+from malachi_model.checker.report.target_runs import save_run
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import InternalError
@@ -175,6 +176,12 @@ class TargetSampled:
         if not run.broken:
             raise InternalError(f"the random run of seed {seed} fails, but not a second time")
         return run
+
+    def save(self, failure: Run, folder: Path) -> Path:
+        """Write the shrunk failing run to a folder as a case, and return the file."""
+        seed = self.tally.failing
+        about = f"the random run of seed {seed}, shrunk"
+        return save_run(folder, failure, f"target-seed-{seed}", about)
 
     def lines(self) -> Iterator[str]:
         """Yield how many random runs were played, and whether one broke an invariant."""

@@ -14,7 +14,7 @@ from malachi_model.checker.commands.options import FOLDER, Format, format_option
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
-from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase
+from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase, TargetCase
 from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
@@ -82,7 +82,11 @@ class CaseRunner:
             written = read(content)
             case = parse(written)
             self.results.append((path, run_case(case)))
-            if self.folder is not None:
+            if self.folder is None:
+                return
+            if isinstance(case, TargetCase):
+                complain(f"{path} is not saved: a case of the target protocol has no other form")
+            else:
                 has_defect = isinstance(case, ScopeCase) and case.world.defect is not None
                 save_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
         except MalformedError as error:

@@ -65,7 +65,8 @@ from malachi_model.checker.support.wording import counted, unknown
     type=FOLDER,
     help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
     " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json). Without"
-    " SCOPE, only a failing run is saved, and also as entries for scopes.toml (.scope.txt).",
+    " SCOPE, only a failing run is saved, and also as entries for scopes.toml (.scope.txt). A run"
+    " of the target protocol is saved as a case alone.",
 )
 @click.option(
     "-v",

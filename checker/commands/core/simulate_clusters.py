@@ -154,5 +154,6 @@ def show_target_runs(sampled: TargetSampled, folder: Path | None, *, is_verbose:
     if failure is None:
         return Shown("target", lines, [])
     lines += target_runs.counterexample_lines(failure)
-    del folder
+    if folder is not None:
+        lines.append(f"Saved as a case in {sampled.save(failure, folder)}")
     return Shown("target", lines, [], target_runs.counterexample_json(failure))

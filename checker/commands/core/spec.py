@@ -173,8 +173,9 @@ MADE = {
     "events": "malachi_model.checker.observe.logs.log_schema:events_schema",
     "protocol": "malachi_model.checker.conform.messages:protocol_schema",
     "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
+    "target": "malachi_model.checker.model.network.codecs:target_schema",
 }
-"""The schemas that are generated from the table of calls, each with its generating function."""
+"""The schemas that are generated from types, each with its generating function."""
 SHARED = "shared.json"
 """The file with the named definitions that several schemas refer to."""
 

@@ -494,7 +494,7 @@ def injected_errors(step: AnyStep) -> Iterator[str]:
 
 
 def run_case(case: case_types.Case) -> CaseResult:
-    """Run a case, whether it lists calls or the steps of a scope, and return its result.
+    """Run a case, of any kind, and return its result.
 
     Raises MalformedError if it cannot be run: for an unknown name, or a step that cannot be taken.
     """
@@ -503,3 +503,7 @@ def run_case(case: case_types.Case) -> CaseResult:
             return run_scope_case(case)
         case case_types.CallCase():
             return run_call_case(case)
+        case case_types.TargetCase():
+            from malachi_model.checker.model.cases.target_cases import run_target_case  # noqa: PLC0415 - slow to import
+
+            return run_target_case(case)

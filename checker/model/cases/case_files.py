@@ -23,7 +23,7 @@ NONE: terms.Term = {"none": True}
 """The TOML table that represents None."""
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
-CASE = ("format", "name", "about", "clauses", "world", "plane", "breaks", "steps")
+CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
 WORLD = ("scope", "defect", "finding", "remedy")
 PLANE = ("mode", "vnodes", "policies")
 BREAKS = ("law", "step", "loop")
@@ -135,7 +135,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
     reject_unknown_keys(term, CASE, "the case")
     if field(term, "format", "") != case_types.FORMAT:
         raise terms.wrong_value("format", f'"{case_types.FORMAT}"', term["format"])
-    if ("world" in term) == ("plane" in term):
+    if "target" in term and ("world" in term or "plane" in term):
+        raise terms.MalformedError("a case with a [target] has neither a [plane] nor a [world]")
+    if "target" not in term and ("world" in term) == ("plane" in term):
         raise terms.MalformedError(
             "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
             ' to write down an incident, add [plane] with mode = "raft"'
@@ -147,6 +149,11 @@ def case_of(term: dict[str, terms.Term]) -> Case:
     breaks = (
         parse_breaks(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
     )
+    if "target" in term:
+        layout = dict(fields(restore_none(term["target"]), "target"))
+        defect = text(layout.pop("defect"), "target.defect") if "defect" in layout else None
+        written = tuple(fields(restore_none(each), "a step") for each in steps)
+        return case_types.TargetCase(heading, layout, written, breaks, defect)
     if "world" in term:
         world = parse_scope_table(fields(term["world"], "world"))
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
@@ -347,7 +354,11 @@ def _case_lines(case: Case) -> Iterator[str]:
     if heading.clauses:
         yield f"clauses = {toml_value(list(heading.clauses))}"
     yield ""
-    yield from _toml_table("world" if isinstance(case, ScopeCase) else "plane", _setup_table(case))
+    if isinstance(case, case_types.TargetCase):
+        yield from _target_lines(case)
+    else:
+        name = "world" if isinstance(case, ScopeCase) else "plane"
+        yield from _toml_table(name, _setup_table(case))
     if case.breaks is not None:
         said: dict[str, terms.Term] = {"law": case.breaks.law, "step": case.breaks.step}
         if case.breaks.loop is not None:
@@ -362,7 +373,17 @@ def _case_lines(case: Case) -> Iterator[str]:
         yield from _step_lines(step)
 
 
-def _setup_table(case: Case) -> dict[str, terms.Term]:
+def _target_lines(case: case_types.TargetCase) -> Iterator[str]:
+    """Yield a case's `[target]` table, and its settings as a table of their own."""
+    layout = dict(case.layout)
+    settings = layout.pop("settings") if isinstance(layout.get("settings"), dict) else None
+    yield from _toml_table("target", ({"defect": case.defect} if case.defect else {}) | layout)
+    if isinstance(settings, dict):
+        yield ""
+        yield from _toml_table("target.settings", settings)
+
+
+def _setup_table(case: ScopeCase | case_types.CallCase) -> dict[str, terms.Term]:
     """Return the content of a case's `[world]` or `[plane]` table."""
     if isinstance(case, ScopeCase):
         world = case.world
@@ -382,7 +403,12 @@ def _toml_table(name: str, content: Mapping[str, terms.Term]) -> Iterator[str]:
         yield f"{toml_key(key)} = {toml_value(value)}"
 
 
-def _step_lines(step: case_types.ScopeStep | case_types.AnyStep) -> Iterator[str]:
+def _step_lines(
+    step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, terms.Term],
+) -> Iterator[str]:
+    if isinstance(step, Mapping):
+        yield from _toml_table("[steps]", step)
+        return
     yield "[[steps]]"
     if isinstance(step, case_types.ScopeStep):
         yield f"step = {toml_value(step.step)}"

@@ -151,7 +151,19 @@ class CallCase:
     breaks: Breaks | None = None
 
 
-Case = ScopeCase | CallCase
+@dataclass(frozen=True, slots=True)
+class TargetCase:
+    """A case of the target protocol. `target_cases` reads its values, and plays it."""
+
+    heading: Heading
+    layout: Mapping[str, Term]
+    steps: tuple[Mapping[str, Term], ...]
+    breaks: Breaks | None = None
+    defect: str | None = None
+    """The name of the defect that one of the roles has."""
+
+
+Case = ScopeCase | CallCase | TargetCase
 
 
 Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
@@ -248,6 +260,9 @@ class CaseResult:
         for step in self.case.steps:
             if isinstance(step, ScopeStep):
                 found += len(step.state) + (step.outcome is not None)
+                continue
+            if isinstance(step, Mapping):
+                found += "reply" in step
                 continue
             for key, value in step.expected.items():
                 found += len(value) if isinstance(value, dict) and key != "reply" else 1

@@ -10,7 +10,7 @@ from json import dumps
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
-from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
+from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import has_ring_changed, transcript_of
 from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
@@ -167,7 +167,7 @@ def cut_at_violation(case: CallCase) -> CallCase:
     return replace(case, steps=case.steps[: broken[0].step], breaks=breaks)
 
 
-def export_case(case: Case) -> ExportedRun:
+def export_case(case: CallCase | ScopeCase) -> ExportedRun:
     """Run a case and export the run. Raises MalformedError if the case cannot be run."""
     heading = case.heading
     if not isinstance(case, CallCase):

@@ -8,7 +8,8 @@ from dataclasses import fields
 
 from malachi_model.checker.model.network import actions as acts
 from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Breach, range_name, request_name, segment_name
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.reference.target import messages as m
@@ -255,6 +256,26 @@ def fate_text(action: acts.Deliver | acts.Drop) -> str:
     if isinstance(action, acts.Drop):
         return " (lost)"
     return " (a duplicate stays in flight)" if action.is_repeated else ""
+
+
+def line_text(line: acts.Action | Serve, message: m.Message | None = None) -> str:
+    """Return a line of a script. A whole phase without faults is one line."""
+    if isinstance(line, Serve):
+        return "the faults end: in rounds, timers fire, clients ask, and all messages arrive"
+    return action_text(line, message)
+
+
+def effect_lines(played: Played, network: Network) -> Iterator[str]:
+    """Yield what the step that a network has just taken changes and sends."""
+    if played.node is not None and played.before is not None:
+        before, after = played.before, network.nodes[played.node]
+        changed = [
+            it.name for it in fields(after) if getattr(after, it.name) != getattr(before, it.name)
+        ]
+        if changed:
+            yield f"{played.node} changes its {', '.join(changed)}"
+    for sent, message in played.sent:
+        yield f"sent: {envelope_text(sent.sender, sent.to, message)}"
 
 
 def step_text(played: Played) -> str:

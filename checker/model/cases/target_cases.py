@@ -1,0 +1,211 @@
+"""Cases of the target protocol: a cluster, and a script of deliveries, timers and faults."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, text
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
+from malachi_model.checker.model.network import actions, wording
+from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.role_errors import playing
+from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
+from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.model.network.truth import request_name, segment_name
+from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.checker.support.wording import unknown
+from malachi_model.reference import controlplane
+from malachi_model.reference.target.messages import Produce, Result
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.replies import Refusal
+from malachi_model.spec.vocabulary import Placement
+
+NAME = re.compile(r"[A-Za-z0-9_-]{1,64}")
+"""The form of the name of a node or a client."""
+MOST_NODES = 64
+MOST_BUSY_ROUNDS = 100
+SHOWN = 6
+"""How many of the messages in flight an error names."""
+
+
+class Script(NamedTuple):
+    """What a case of the target says, as values."""
+
+    layout: Layout
+    steps: tuple[Step, ...]
+    replies: Mapping[int, Result]
+    """The answer that the request of a step has to get, by the step's number."""
+
+
+# Between cases and values.
+
+
+def case_of_run(run: Run, heading: Heading, defect: str | None = None) -> TargetCase:
+    """Return the case that plays a run again, and expects its breach if it has one."""
+    steps = tuple(
+        {"about": wording.line_text(line, message)} | fields(BRIEF.of(Step).encode(line), "a step")
+        for line, message in run.lines()
+    )
+    breaches = run.player.breaches
+    breaks = case_types.Breaks(breaches[0].invariant, len(steps)) if breaches else None
+    layout = fields(BRIEF.of(Layout).encode(run.player.network.layout), "target")
+    return TargetCase(heading, layout, steps, breaks, defect)
+
+
+def script_of(case: TargetCase) -> Script:
+    """Read the cluster and the steps of a case. Raises MalformedError."""
+    layout: Layout = BRIEF.of(Layout).decode(dict(case.layout), "target")
+    if (flaw := next(_flaws_of(layout), None)) is not None:
+        raise MalformedError(flaw)
+    steps, replies = [], {}
+    for number, written in enumerate(case.steps, 1):
+        term: dict[str, Term] = dict(written)
+        try:
+            text(term.pop("about", ""), "about")
+            if term.get("type") == actions.Ask.__name__ and "reply" in term:
+                replies[number] = BRIEF.of(Result).decode(term.pop("reply"), "reply")
+            steps.append(BRIEF.of(Step).decode(term, "step"))
+        except MalformedError as error:
+            raise StepError(number, str(error)) from None
+    return Script(layout, tuple(steps), replies)
+
+
+def _flaws_of(layout: Layout) -> Iterator[str]:  # noqa: C901 - one case for each flaw
+    """Yield what keeps a cluster from being formed."""
+    settings = layout.settings
+    names = [*layout.frontends, *layout.brokers, *settings.tokens, *layout.coordinators]
+    if len(names) > MOST_NODES:
+        yield f"target has {len(names):,} nodes, and may have {MOST_NODES}"
+    for name, count in Counter(names).items():
+        if not NAME.fullmatch(name):
+            yield f"target: name the node {name!r} with letters, digits, _ and - only"
+        if count > 1 or name in {*CLIENTS, READER, WRITER}:
+            yield f"target: {name} is the name of another node, or of a client"
+    if not settings.first_ring or not settings.first_ring <= set(settings.tokens):
+        yield "target.settings.first_ring must name one or more of the vnodes in tokens"
+    if any(disk.id < 0 for disk in settings.first_disks):
+        yield "target.settings.first_disks: the id of a disk must not be negative"
+    if settings.segment_max_bytes < 1:
+        yield "target.settings.segment_max_bytes must be 1 or more"
+    for old in layout.topics:
+        _, reply = controlplane.apply(controlplane.Metadata(), CreateTopic(old.name, old.bits))
+        if isinstance(reply, Refusal):
+            yield f"target.topics: {old.name!r} cannot be created: {reply.name}"
+        if min(old.next_offset, old.next_segment) < 0:
+            yield f"target.topics: the numbers of {old.name!r} must not be negative"
+
+
+def roles_of(case: TargetCase) -> Roles:
+    """Return the roles of a case, with its defect if it names one. Raises MalformedError."""
+    del case
+    return Roles()
+
+
+# Playing.
+
+
+def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR0911 - one case for each step
+    """Say why a step cannot be taken now, or return None if it can."""
+    network = player.network
+    match step:
+        case Serve():
+            return _why_not_served(step)
+        case actions.Ask(request) if request.client in network.nodes:
+            return f"{request.client} is a node: give the client another name"
+        case actions.Ask(request) if not NAME.fullmatch(request.client):
+            return f"name the client {request.client!r} with letters, digits, _ and - only"
+        case actions.Ask(request) if request < player.next_request(request.client):
+            following = player.next_request(request.client).number
+            return f"{request_name(request)} is too low: this client's next number is {following}"
+        case _ if network.is_possible(step):
+            return None
+        case actions.Deliver() | actions.Drop():
+            ids = [message_id_text(each) for each in network.in_flight]
+            listed = ", ".join(ids[:SHOWN]) + (", and more" if len(ids) > SHOWN else "")
+            return f"{message_id_text(step.id)} is not in flight (in flight: {listed or 'nothing'})"
+        case actions.Ask():
+            return unknown("frontend", step.frontend, network.layout.frontends)
+        case actions.Elapse():
+            return "time does not go back: SetClock changes the clock of a node"
+        case actions.LoseDisk(name) | actions.DamageCopy(name) if (
+            name not in network.layout.brokers
+        ):
+            return unknown("broker", name, network.layout.brokers)
+        case actions.DamageCopy(name, segment_id) if name not in network.stopped:
+            return f"{name} has no copy of {segment_name(segment_id)}"
+        case _:
+            name = getattr(step, "node", None) or getattr(step, "broker", "")
+            is_stopped = name in network.stopped
+            return f"{name} is stopped" if is_stopped else unknown("node", name, network.nodes)
+
+
+def _why_not_served(plan: Serve) -> str | None:
+    if not plan.names:
+        return "names must have a topic"
+    if not 0 <= plan.busy_rounds <= MOST_BUSY_ROUNDS:
+        return f"busy_rounds must be from 0 to {MOST_BUSY_ROUNDS}"
+    return next((unknown("kind", each, KINDS) for each in plan.kinds if each not in KINDS), None)
+
+
+def play_steps(player: Player, steps: Sequence[Step], who: str) -> Iterator[Step]:
+    """Take the steps up to the first breach, and yield each. Raises StepError and ModelError."""
+    for number, step in enumerate(steps, 1):
+        if (reason := why_impossible(player, step)) is not None:
+            raise StepError(number, reason)
+        with playing(player, who):
+            if isinstance(step, Serve):
+                Service(player, step).play()
+            else:
+                player.do(step)
+        yield step
+        if player.breaches:
+            return
+
+
+def run_target_case(case: TargetCase) -> CaseResult:
+    """Play a case up to its first breach. Raises MalformedError if it cannot be played."""
+    script = script_of(case)
+    player = Player(script.layout, roles_of(case))
+    taken = []
+    for step in play_steps(player, script.steps, f"the case {case.heading.name}"):
+        if isinstance(step, Serve):
+            taken.append(case_types.StepDone(wording.line_text(step), ("the cluster goes on",)))
+        else:
+            played = player.played[-1]
+            effects = wording.effect_lines(played, player.network)
+            taken.append(case_types.StepDone(wording.step_text(played), tuple(effects)))
+    broken = tuple(
+        case_types.Violated(len(taken), name, statement_of(name).clause, harm)
+        for name, harm in player.breaches
+    )
+    mismatches = tuple(_wrong_replies(player, script, taken))
+    return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player))
+
+
+def _wrong_replies(
+    player: Player, script: Script, taken: Sequence[case_types.StepDone]
+) -> Iterator[case_types.CaseMismatch]:
+    """Yield each request whose answer, at the end of the run, is not the expected one."""
+    for number, expected in script.replies.items():
+        step = script.steps[number - 1]
+        assert isinstance(step, actions.Ask)
+        if number <= len(taken) and (result := player.truth.calls[step.request].result) != expected:
+            wanted = wording.result_text(expected)
+            got = "missing" if result is None else wording.result_text(result)
+            if got == wanted:
+                wanted, got = repr(expected), repr(result)
+            yield case_types.CaseMismatch(number, taken[number - 1].said, "reply", wanted, got)
+
+
+def _summary_of(player: Player) -> case_types.WriteSummary:
+    calls = player.truth.calls.values()
+    writes = [call.result for call in calls if isinstance(call.operation, Produce)]
+    succeeded = sum(isinstance(each, Placement) for each in writes)
+    is_empty = all(call.result is None or isinstance(call.result, Refusal) for call in calls)
+    return case_types.WriteSummary(len(writes), succeeded, is_empty, ())

@@ -1,0 +1,310 @@
+"""JSON for the messages, events, settings and actions of the target, derived from their types.
+
+A class is an object of its fields. One that can occur among others has its name in `type`.
+`docs/reference/target-json.md` has all rules, and `target_schema` returns them as JSON Schema.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import MISSING, fields, is_dataclass
+from enum import Enum
+from types import NoneType, UnionType
+from typing import Any, Literal, NewType, Union, get_args, get_origin, get_type_hints
+
+from malachi_model.checker.model.calls import json_schemas as schemas
+from malachi_model.checker.model.calls import terms, wire_codecs
+from malachi_model.checker.model.calls.json_schemas import Schema
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.calls.wire_codecs import Codec
+from malachi_model.checker.model.network.actions import Action, MessageId
+from malachi_model.checker.model.network.nodes import Event, Layout
+from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.target.events import Delivery
+from malachi_model.reference.target.messages import Message, Operation, Result, Send, Unavailable
+from malachi_model.reference.target.values import Settings
+from malachi_model.spec import replies, vocabulary
+from malachi_model.spec.maps import Map
+
+TAG = "type"
+Step = Action | Serve
+"""A line of a script."""
+UNIONS: Mapping[Any, str] = {
+    Message: "Message",
+    Event: "Event",
+    Operation: "Operation",
+    Result: "Result",
+    Step: "Step",
+}
+"""The unions that have a name in the schema. Their classes are those that have a `type`."""
+RENAMED: Mapping[type, str] = {
+    vocabulary.Topic: "DocumentedTopic",
+    vocabulary.Segment: "DocumentedSegment",
+}
+"""The classes of the documented protocol whose names the target uses for classes of its own."""
+REFUSALS = (
+    *(
+        each
+        for each in vars(replies).values()
+        if isinstance(each, type) and replies.Refusal in each.__bases__
+    ),
+    Unavailable,
+)
+
+
+def alternatives(union: object) -> list[Any]:
+    """Return the members of a union, with each kind of refusal in the place of `Refusal`."""
+    found: list[Any] = []
+    for each in get_args(union):
+        found += REFUSALS if each is replies.Refusal else [get_origin(each) or each]
+    return found
+
+
+TAGGED = frozenset(each for union in UNIONS for each in alternatives(union))
+
+
+def field_types(kind: type) -> dict[str, Any]:
+    """Return the type of each field of a dataclass or a named tuple, in order."""
+    hints = get_type_hints(kind) | ({"message": Message} if kind is Delivery else {})
+    names = [it.name for it in fields(kind)] if is_dataclass(kind) else vars(kind)["_fields"]
+    return {name: hints[name] for name in names}
+
+
+def _defaults(kind: type) -> dict[str, object]:
+    if is_dataclass(kind):
+        return {it.name: it.default for it in fields(kind) if it.default is not MISSING}
+    return dict(vars(kind)["_field_defaults"])
+
+
+class Codecs:
+    """Derives the codec of any type of the target. All codecs read the same JSON."""
+
+    def __init__(self, *, is_brief: bool = False) -> None:
+        self.is_brief = is_brief
+        """Whether a field that has its default is left out in writing."""
+        self.book: dict[str, Schema] = {"Integer": wire_codecs.INTEGER_SCHEMA}
+        """The schemas that have a name."""
+        self._known: dict[object, Codec[Any]] = {
+            int: wire_codecs.integer_codec(int),
+            str: wire_codecs.string_codec(str),
+            bool: wire_codecs.boolean,
+            bytes: wire_codecs.named_codec("Bytes", BYTES, self.book),
+            MessageId: wire_codecs.named_codec("MessageId", MESSAGE_ID, self.book),
+        }
+
+    def of(self, kind: Any) -> Codec[Any]:  # noqa: ANN401 - any type that an annotation names
+        """Return the codec of a type."""
+        if kind not in self._known:
+            self._known[kind] = self._derive(kind)
+        return self._known[kind]
+
+    def _derive(self, kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 - one case for each kind of type
+        origin, args = get_origin(kind), get_args(kind)
+        if isinstance(kind, NewType):
+            return self.of(kind.__supertype__)
+        if kind in UNIONS:
+            codec = _tagged_union({it: self.of(it) for it in alternatives(kind)})
+            return wire_codecs.named_codec(UNIONS[kind], codec, self.book)
+        if origin in {Union, UnionType}:
+            return self._union(args)
+        if origin is tuple:
+            is_list = args[-1] is ...
+            return wire_codecs.list_of(self.of(args[0])) if is_list else _row([*map(self.of, args)])
+        if origin is frozenset:
+            return _set(self.of(args[0]))
+        if origin is Map:
+            keys, values = map(self.of, args)
+            return _object(values) if keys is self.of(str) else _pairs(keys, values)
+        if issubclass(kind, Enum):
+            return wire_codecs.enum_codec(*kind)
+        name = RENAMED.get(kind, kind.__name__)
+        assert name not in self.book, f"two classes are called {name}"
+        return wire_codecs.named_codec(name, self._record(kind), self.book)
+
+    def _union(self, members: Sequence[Any]) -> Codec[Any]:
+        """Return the codec of some classes with a `type`, or of one type and some constants."""
+        if TAGGED.issuperset(members):
+            return _tagged_union({each: self.of(each) for each in members})
+        constants: list[Term] = [None] if NoneType in members else []
+        constants += [word for it in members if get_origin(it) is Literal for word in get_args(it)]
+        (other,) = (it for it in members if it is not NoneType and get_origin(it) is not Literal)
+        codec = self.of(other)
+        return Codec(
+            lambda value: value if value in constants else codec.encode(value),
+            lambda term, path: term if term in constants else codec.decode(term, path),
+            schemas.any_of(codec.used(), *({"const": each} for each in constants)),
+        )
+
+    def _record(self, kind: type) -> Codec[Any]:
+        """Return the codec of a class. A field with a default may be missing."""
+        codecs = {name: self.of(each) for name, each in field_types(kind).items()}
+        defaults = _defaults(kind)
+        tag: dict[str, Term] = {TAG: kind.__name__} if kind in TAGGED else {}
+        omitted = defaults if self.is_brief else {}
+
+        def encode(value: object) -> Term:
+            return tag | {
+                name: codec.encode(getattr(value, name))
+                for name, codec in codecs.items()
+                if getattr(value, name) != omitted.get(name, MISSING)
+            }
+
+        def decode(term: Term, path: str) -> object:
+            given = terms.fields(term, path)
+            for name in given:
+                if name not in codecs and name not in tag:
+                    raise MalformedError(unknown(f"field of {path} called", name, codecs))
+            if tag and terms.field(given, TAG, path) != kind.__name__:
+                raise terms.wrong_value(f"{path}.{TAG}", f'"{kind.__name__}"', given[TAG])
+            values = {
+                name: codec.decode(terms.field(given, name, path), f"{path}.{name}")
+                for name, codec in codecs.items()
+                if name in given or name not in defaults
+            }
+            try:
+                return kind(**values)
+            except ValueError as error:
+                raise MalformedError(f"{path}: {error}") from None
+
+        required: dict[str, Schema] = {name: {"const": word} for name, word in tag.items()}
+        required |= {name: it.used() for name, it in codecs.items() if name not in defaults}
+        optional = {name: {**codecs[name].used()} for name in defaults}
+        for name, default in defaults.items():
+            optional[name]["default"] = codecs[name].encode(default)
+        sentence = (kind.__doc__ or "").partition("\n")[0]
+        schema = schemas.with_description(sentence, schemas.record(required, **optional))
+        return Codec(encode, decode, schema)
+
+
+def _tagged_union(codecs: Mapping[type, Codec[Any]]) -> Codec[Any]:
+    by_name = {kind.__name__: codec for kind, codec in codecs.items()}
+
+    def decode(term: Term, path: str) -> object:
+        name = terms.text(terms.field(terms.fields(term, path), TAG, path), f"{path}.{TAG}")
+        if name not in by_name:
+            said = unknown(f"{TAG} of {path} called", name, by_name, "malachi-model schema target")
+            raise MalformedError(said)
+        return by_name[name].decode(term, path)
+
+    schema = {"oneOf": [each.used() for each in codecs.values()]}
+    return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
+
+
+def _row(codecs: Sequence[Codec[Any]]) -> Codec[tuple[Any, ...]]:
+    """Return the codec of a tuple of fixed length whose parts have no names."""
+
+    def decode(term: Term, path: str) -> tuple[Any, ...]:
+        parts = terms.items(term, path, len(codecs))
+        return tuple(it.decode(parts[at], f"{path}[{at}]") for at, it in enumerate(codecs))
+
+    return Codec(
+        lambda values: [it.encode(value) for it, value in zip(codecs, values, strict=True)],
+        decode,
+        schemas.fixed_array(*(each.used() for each in codecs)),
+    )
+
+
+def _set(members: Codec[Any]) -> Codec[frozenset[Any]]:
+    """Return the codec of a set: a list that is written sorted, and read in any order."""
+    listed = wire_codecs.list_of(members)
+
+    def decode(term: Term, path: str) -> frozenset[Any]:
+        values = listed.decode(term, path)
+        _refuse_repeats(values, path)
+        return frozenset(values)
+
+    schema = {**listed.schema, "uniqueItems": True}
+    return Codec(lambda values: listed.encode(tuple(sorted(values))), decode, schema)
+
+
+def _object(values: Codec[Any]) -> Codec[Map[str, Any]]:
+    """Return the codec of a map whose keys are strings."""
+
+    def decode(term: Term, path: str) -> Map[str, Any]:
+        return Map(
+            (terms.text(key, path), values.decode(each, f"{path}.{key}"))
+            for key, each in terms.fields(term, path).items()
+        )
+
+    return Codec(
+        lambda entries: {key: values.encode(entries[key]) for key in sorted(entries)},
+        decode,
+        schemas.string_map(values.used()),
+    )
+
+
+def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Map[Any, Any]]:
+    """Return the codec of any other map: a list of pairs of key and value."""
+    listed = wire_codecs.list_of(_row([keys, values]))
+
+    def decode(term: Term, path: str) -> Map[Any, Any]:
+        pairs = listed.decode(term, path)
+        _refuse_repeats([key for key, _ in pairs], path)
+        return Map(pairs)
+
+    return Codec(
+        lambda entries: listed.encode(tuple((key, entries[key]) for key in sorted(entries))),
+        decode,
+        listed.schema,
+    )
+
+
+def _refuse_repeats(values: Sequence[object], path: str) -> None:
+    for value, count in Counter(values).items():
+        if count > 1:
+            raise MalformedError(f"{path} has {wire_codecs.key_text(value)} more than once")
+
+
+def _encode_bytes(value: bytes) -> Term:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return wire_codecs.blob.encode(value)
+
+
+def _decode_bytes(term: Term, path: str) -> bytes:
+    if isinstance(term, str):
+        return terms.text(term, path).encode()
+    return wire_codecs.blob.decode(term, path)
+
+
+BYTES = Codec(_encode_bytes, _decode_bytes, schemas.any_of(schemas.WORD, wire_codecs.blob.schema))
+ID_FORM = re.compile(r"(\S+) -> (\S+): ([A-Za-z]+) #([0-9]{1,9})")
+
+
+def message_id_text(message_id: MessageId) -> str:
+    """Return the id of a message in flight as cases write it: `f1 -> b1: Append #2`."""
+    return f"{message_id.sender} -> {message_id.to}: {message_id.kind} #{message_id.number}"
+
+
+def _decode_message_id(term: Term, path: str) -> MessageId:
+    found = ID_FORM.fullmatch(terms.text(term, path))
+    if found is None:
+        raise terms.wrong_value(path, 'an id such as "f1 -> b1: Append #1"', term)
+    return MessageId(found[1], found[2], found[3], int(found[4]))
+
+
+MESSAGE_ID: Codec[MessageId] = Codec(
+    message_id_text, _decode_message_id, {"type": "string", "pattern": f"^{ID_FORM.pattern}$"}
+)
+
+WIRE = Codecs()
+"""Writes every field. `WIRE.of(Message)` is the codec of messages."""
+BRIEF = Codecs(is_brief=True)
+"""For files that people read."""
+PUBLISHED = (Message, Event, Send, Settings, Layout, Step)
+
+
+def target_schema() -> Schema:
+    """Return the JSON Schema of a message. Its `$defs` have all other published types too."""
+    codecs = Codecs()
+    for kind in PUBLISHED:
+        codecs.of(kind)
+    return {
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": "A message of the target protocol",
+        "description": "Event, Send, Settings, Layout and Step are in $defs.",
+        **schemas.ref("Message"),
+        "$defs": dict(sorted(codecs.book.items())),
+    }
