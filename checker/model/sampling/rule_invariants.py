@@ -14,6 +14,7 @@ from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, invariants_of_rules
 from malachi_model.checker.model.invariants.subjects import Subject
 from malachi_model.checker.model.sampling.player import Player
+from malachi_model.spec.replies import MetadataUnavailable
 from malachi_model.spec.truth import entry_of
 
 REPLACED: Mapping[str, tuple[str, ...]] = {
@@ -72,12 +73,21 @@ def laws_in_force(repairs: frozenset[str]) -> frozenset[str]:
 def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
     """Return, by invariant, a test for the items to which it does not apply with these repairs.
 
-    `keep-edge` lists an expired segment as an empty one, and `orphan-sweep` takes an empty one for
-    unlisted. Its copies are then deleted on purpose. With `keep-latch` a fenced copy stays.
+    These repairs change too little of what an invariant says to replace it.
     """
-    if "keep-latch" in repairs or repairs.isdisjoint({"keep-edge", "orphan-sweep"}):
-        return {}
-    return dict.fromkeys(OF_LISTED_COPIES, _is_sealed_empty)
+    exempt: dict[str, Test] = {}
+    # `keep-edge` lists an expired segment as an empty one, and `orphan-sweep` takes an empty one
+    # for unlisted. Its copies are then deleted on purpose. With `keep-latch` a fenced copy stays.
+    if repairs & {"keep-edge", "orphan-sweep"} and "keep-latch" not in repairs:
+        exempt |= dict.fromkeys(OF_LISTED_COPIES, _is_sealed_empty)
+    # `known-ends` lets `read` refuse an unrecovered range, as `read_consume` always does.
+    if "known-ends" in repairs:
+        exempt["a_read_answers_the_next_listed_record"] = _is_refused_as_unrecovered
+    return {name: test for name, test in exempt.items() if name in laws_in_force(repairs)}
+
+
+def _is_refused_as_unrecovered(it: Subject) -> bool:
+    return it.event.reply == MetadataUnavailable() and it.range_id in it.event.before.unrecovered
 
 
 def _is_sealed_empty(it: Subject) -> bool:

@@ -18,6 +18,10 @@ FENCED_AGAIN = (
     "1: f1 produces a0 at once; 2: f2 rolls; 3: f1 rolls at once; 4: f1 drops r0.s0 at once;"
     " 2: goes on"
 )
+UNRECOVERED_READ = (
+    "1: f2 produces a0 at once; 2: b1 stops; 3: f1 refreshes at once;"
+    " 4: r0 is read at 0 in a page of 3 through f1"
+)
 SWEPT_EMPTY = (
     "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
     " 3: f1 expires what is older than 99 at once"
@@ -40,7 +44,7 @@ def played(steps, repairs):
 
 @pytest.mark.parametrize("repairs", EACH_STEP)
 def test_what_a_repair_is_meant_to_do_raises_no_alarm(repairs):
-    for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN):
+    for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN, UNRECOVERED_READ):
         assert played(steps, repairs)[1] == set(), steps
 
 
