@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
-from malachi_model.checker.model.network.drawing import Dice, Drawer, draw_layout
+from malachi_model.checker.model.network.drawing import Drawer
+from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.role_errors import playing
@@ -49,7 +50,8 @@ class Run:
 def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     """Draw and play the run of a seed, up to its first breach."""
     dice = Dice(seed)
-    drawer = Drawer(dice, Player(draw_layout(dice), roles))
+    focus = dice.choice(FOCUSES)
+    drawer = Drawer(dice, Player(draw_layout(dice, focus), roles), draw_mix(dice, focus))
     with playing(drawer.player, f"the random run of seed {seed}"):
         drawer.play()
     return Run(drawer.player, tuple(drawer.script), drawer.was_due)

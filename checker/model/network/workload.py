@@ -57,33 +57,42 @@ KINDS: Mapping[str, int] = {
     "wrong": 1,
 }
 """The kinds of requests that a run may have beside produces, each with its weight."""
-PRODUCE_WEIGHT = 8
 
 
 class Workload:
     """The requests of one run, or of one phase of it."""
 
     def __init__(
-        self, dice: "Random", truth: Truth, names: Sequence[TopicName], kinds: Sequence[str]
+        self,
+        dice: "Random",
+        truth: Truth,
+        names: Sequence[TopicName],
+        kinds: Sequence[str],
+        produce_weight: int = 8,
     ) -> None:
         self.dice = dice
         self.truth = truth
         self.names = names
         self.kinds = ["produce", *kinds]
-        self.weights = [PRODUCE_WEIGHT, *(KINDS[kind] for kind in kinds)]
+        self.weights = [produce_weight, *(KINDS[kind] for kind in kinds)]
 
-    def draw(self, request: RequestId) -> Operation:  # noqa: C901, PLR0911 - one case for each kind
+    def draw(self, request: RequestId) -> Operation:
         """Draw the operation of a request."""
         dice = self.dice
         last = self.truth.calls.get(RequestId(request.client, request.number - 1))
         if last is not None and isinstance(last.result, Unavailable) and self._chance(0.5):
             return last.operation  # the client tries again
         name = self.names[0] if self._chance(0.7) else dice.choice(self.names)
-        if not self.truth.topic(name).exists and self._chance(0.6):
+        topic = self.truth.topic(name)
+        if not topic.exists and self._chance(0.6):
             return CreateTopic(name, dice.randint(1, 3))
-        if self.truth.topic(name).range_for(None) is None and self._chance(0.3):
+        if topic.range_for(None) is None and self._chance(0.3):
             return DeleteTopic(name)  # a sealed topic would leave the rest of the run idle
-        match dice.choices(self.kinds, self.weights)[0]:
+        return self._of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
+
+    def _of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: PLR0911 - one case for each kind
+        dice = self.dice
+        match kind:
             case "produce":
                 return self.produce(request, name)
             case "consume":
@@ -115,6 +124,16 @@ class Workload:
         values = (f"{request.client}.{request.number}.{place}" for place in range(count))
         return Produce(name, tuple(Record(key, value.encode()) for value in values))
 
+    def read_of_the_end(self) -> Consume:
+        """Draw a consume that has to get the last acknowledged record of a range."""
+        range_id = self._range(self.names[0])
+        return Consume(range_id, self._near_the_end(range_id, 1), 100)
+
+    def _near_the_end(self, range_id: RangeId, lag: int) -> Cursor:
+        index = len(self.truth.sources(range_id)) - 1
+        end = self.truth.promised.get(range_id, 0) - lag
+        return Cursor(max(index, 0), Offset(max(end, 0)))
+
     def _chance(self, probability: float) -> bool:
         return self.dice.random() < probability
 
@@ -137,9 +156,7 @@ class Workload:
         ]
         if self._chance(0.3):
             # A consumer that has followed the range, and lacks at most its last record.
-            index = len(self.truth.sources(range_id)) - 1
-            end = self.truth.promised.get(range_id, 0) - self.dice.randint(0, 1)
-            return Cursor(max(index, 0), Offset(max(end, 0)))
+            return self._near_the_end(range_id, self.dice.randint(0, 1))
         if not cursors or self._chance(0.2):
             return START
         return cursors[-1] if self._chance(0.7) else self.dice.choice(cursors)

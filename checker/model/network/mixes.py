@@ -1,0 +1,193 @@
+"""Draws what a random run is made of: its cluster, and its kinds of requests and faults.
+
+A run that has a little of everything seldom brings two rare things together. So most runs stress
+one part of the protocol, and hold back a few kinds of messages of that part.
+"""
+
+from dataclasses import dataclass
+from random import Random
+
+from malachi_model.checker.model.network.nodes import Layout, OldTopic
+from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target.values import Disk, Policy, Settings
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, PolicyName, TopicName, VnodeId
+
+NAMES = (TopicName("t"), TopicName("u"))
+FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
+"""The kinds of faults that a run may have, beside lost, late and repeated messages."""
+
+
+@dataclass(frozen=True, slots=True)
+class Focus:
+    """A part of the protocol, with what it takes to stress it."""
+
+    kinds: tuple[str, ...]
+    """The kinds of requests that most of its runs have."""
+    faults: tuple[str, ...]
+    messages: tuple[str, ...]
+    """The kinds of messages of which a run holds some back."""
+    asking: float
+    """The share of the steps in which a client makes a request."""
+    coordinating: float
+    """How much of the ticking is that of coordinators."""
+    spares: tuple[int, ...] = (0, 0, 1)
+    vnodes: tuple[int, ...] = (1,)
+    produce_weight: int = 8
+
+
+CLOSING = Focus(
+    kinds=("consume", "roll"),
+    faults=("crash", "disk", "damage", "partition", "suspicion"),
+    messages=(
+        *("Append", "Replicate", "Holds", "Fence", "Fenced", "SendTail", "Tail", "RecordSeal"),
+        *("Stored", "Absent", "Closed", "Locate", "Read", "Served", "View", "Request"),
+    ),
+    asking=0.12,
+    coordinating=0.3,
+)
+READING = Focus(
+    kinds=("consume", "reshape", "roll"),
+    faults=("crash", "partition"),
+    messages=("Append", "Replicate", "Fence", "RecordSeal", "Read", "Served", "View", "Operate"),
+    asking=0.14,
+    coordinating=0.3,
+    produce_weight=5,
+)
+HEALING = Focus(
+    kinds=("roll",),
+    faults=("suspicion", "disk", "damage"),
+    messages=("Inventory", "View", "SendTail", "Tail", "MoveReplica", "Remove", "Replicate"),
+    asking=0.01,
+    coordinating=0.9,
+    spares=(0, 1, 1, 1, 2),
+)
+OPERATING = Focus(
+    kinds=("topic", "commit", "bind", "vnode", "reshape"),
+    faults=("crash", "pause", "disk"),
+    messages=(
+        *("Operate", "Forward", "Decided", "View", "OpenSegment", "Request", "Fence", "Append"),
+        *("Handover", "Joined", "Moved", "Formatted"),
+    ),
+    asking=0.16,
+    coordinating=0.15,
+    vnodes=(1, 2, 3, 3),
+    produce_weight=3,
+)
+EVERYTHING = Focus(
+    kinds=(),
+    faults=(),
+    messages=tuple(
+        sorted({each for it in (CLOSING, READING, HEALING, OPERATING) for each in it.messages})
+    ),
+    asking=0.07,
+    coordinating=0.45,
+    spares=(0, 0, 1, 1, 2),
+    vnodes=(1, 1, 2, 3),
+)
+FOCUSES = (
+    CLOSING,
+    CLOSING,
+    READING,
+    HEALING,
+    HEALING,
+    OPERATING,
+    OPERATING,
+    EVERYTHING,
+    EVERYTHING,
+)
+
+
+class Dice(Random):
+    """A seeded source of choices."""
+
+    def chance(self, probability: float) -> bool:
+        """Return True with this probability."""
+        return self.random() < probability
+
+
+def draw_layout(dice: Dice, focus: Focus) -> Layout:
+    """Draw the nodes and the settings of a cluster."""
+    replicas = dice.choice((1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5))
+    brokers = [Broker(f"b{n + 1}") for n in range(replicas + dice.choice(focus.spares))]
+    racks = dice.choice(("ab", "abc", "aab", "abcde"))
+    vnodes = [VnodeId(f"v{n + 1}") for n in range(dice.choice(focus.vnodes))]
+    settings = Settings(
+        first_disks=tuple(Disk(broker, 0) for broker in brokers),
+        replicas=replicas,
+        attributes=Map(
+            (broker, Map(rack=racks[place % len(racks)])) for place, broker in enumerate(brokers)
+        ),
+        tokens=Map(zip(vnodes, dice.sample(range(1 << 32), len(vnodes)), strict=True)),
+        first_ring=frozenset(vnodes[: dice.choice((1, 1, 1, 2))]),
+        policies=Map((PolicyName(name), _draw_policy(dice, replicas)) for name in ("x", "y")),
+        default_policy=_draw_policy(dice, replicas) if dice.chance(0.5) else Policy(),
+        # A record takes about 40 bytes.
+        segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
+        segment_max_age_ms=dice.randint(10, 200) if dice.chance(0.2) else None,
+        patience=dice.randint(1, 3),
+        timeout=dice.randint(1, 8),
+    )
+    is_old = dice.chance(0.3)
+    first = OldTopic(
+        NAMES[0],
+        bits=dice.randint(1, 3),
+        next_offset=(1 << dice.choice((8, 16, 31, 32, 53, 63))) - dice.randint(0, 3)
+        if is_old
+        else 0,
+        next_segment=dice.choice((9, 99, 255, 1 << 16)) if is_old else 0,
+    )
+    return Layout(
+        settings,
+        frontends=("f1", "f2", "f3")[: dice.choice((1, 2, 2, 2, 3))],
+        coordinators=("c1", "c2")[: dice.choice((1, 2))],
+        topics=(first,),
+    )
+
+
+def _draw_policy(dice: Dice, replicas: int) -> Policy:
+    is_spread = dice.chance(0.5)
+    retention = RetentionPolicy(
+        max_age_ms=Millis(dice.randint(0, 150)) if dice.chance(0.3) else None,
+        max_bytes=ByteSize(dice.choice((0, dice.randint(30, 300)))) if dice.chance(0.3) else None,
+    )
+    min_domains = dice.randint(1, min(replicas, 3)) if is_spread and dice.chance(0.5) else None
+    return Policy("rack" if is_spread else None, min_domains, retention)
+
+
+@dataclass(frozen=True, slots=True)
+class Mix:
+    """What one run is made of. Each run has only some kinds, so that these meet more often."""
+
+    focus: Focus
+    names: tuple[TopicName, ...]
+    kinds: tuple[str, ...]
+    faults: tuple[str, ...]
+    slow: frozenset[str]
+    """The kinds of messages that are often late, and often repeated."""
+    loss: float
+    delay: float
+    repetition: float
+    ticking: float
+    is_reckless: bool
+    """Whether it may lose more disks than the protocol survives."""
+
+
+def draw_mix(dice: Dice, focus: Focus) -> Mix:
+    """Draw the kinds of requests and faults of a run, and how unreliable its network is."""
+    others = 0.45 if focus is EVERYTHING else 0.08
+    return Mix(
+        focus=focus,
+        names=NAMES[: dice.choice((1, 1, 2))],
+        kinds=tuple(each for each in KINDS if dice.chance(0.8 if each in focus.kinds else others)),
+        faults=tuple(
+            each for each in FAULTS if dice.chance(0.6 if each in focus.faults else others)
+        ),
+        slow=frozenset(dice.sample(focus.messages, dice.randint(1, 4))),
+        loss=dice.choice((0.0, 0.0, 0.03, 0.1)),
+        delay=dice.choice((0.0, 0.03, 0.15)),
+        repetition=dice.choice((0.0, 0.02, 0.1)),
+        ticking=dice.choice((0.01, 0.03, 0.06)),
+        is_reckless=dice.chance(0.06),
+    )
