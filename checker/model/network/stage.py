@@ -1,0 +1,183 @@
+"""A judged cluster on which a race is arranged by hand, one request or tick at a time.
+
+Messages arrive in the order of their sending, but for those that are held, lost or repeated.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Any, TypedDict, Unpack
+
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    Deliver,
+    Drop,
+    Elapse,
+    Fire,
+    MessageId,
+)
+from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
+from malachi_model.checker.model.network.transport import Played
+from malachi_model.reference.target.messages import Operation, Produce, Result, Roll
+from malachi_model.reference.target.values import Address, Disk, RequestId, Segment, Settings
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Broker, RangeId, Record, Sequence, TopicName, VnodeId
+
+TOPIC = TopicName("t")
+ROOT = RangeId(TOPIC, Sequence(0))
+TOKENS = Map({VnodeId("v1"): 0, VnodeId("v2"): (1 << 32) - 1})
+"""When v2 joins, it takes over every topic."""
+
+Selector = Callable[[MessageId], bool]
+
+
+class Fates(TypedDict, total=False):
+    """Selects the messages that do not simply arrive."""
+
+    hold: Selector | None
+    """They stay in flight until `release`."""
+    lose: Selector | None
+    repeat: Selector | None
+    """They arrive, and a duplicate stays in flight until `release`."""
+
+
+class StageError(Exception):
+    """A race cannot be arranged as it is written, because the roles send other messages."""
+
+
+def kind(name: str | None, *, to: str | None = None, sender: str | None = None) -> Selector:
+    """Select the messages of one kind, or of any kind if `name` is None."""
+    return lambda each: (
+        name in (None, each.kind) and to in (None, each.to) and sender in (None, each.sender)
+    )
+
+
+def either(*selectors: Selector) -> Selector:
+    """Select the messages that one of these selects."""
+    return lambda each: any(selects(each) for selects in selectors)
+
+
+def batch(value: str, key: bytes | None = b"k") -> Produce:
+    """Return a produce of one record to t."""
+    return Produce(TOPIC, (Record(key, value.encode()),))
+
+
+def small_layout(brokers: int = 3, racks: str = "", bits: int = 4, **settings: Any) -> Layout:  # noqa: ANN401 - fields of `Settings`
+    """Return a cluster with two frontends, two coordinators and the topic t."""
+    names = [Broker(f"b{number + 1}") for number in range(brokers)]
+    attributes = Map((name, Map(rack=rack)) for name, rack in zip(names, racks, strict=False))
+    disks = tuple(Disk(name, 0) for name in names)
+    told = Settings(disks, attributes=attributes, tokens=TOKENS, **settings)
+    return Layout(told, ("f1", "f2"), ("c1", "c2"), (OldTopic(TOPIC, bits),))
+
+
+class Stage:
+    """Plays on a `small_layout`. Any breach raises BreachError at once."""
+
+    def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
+        self.player = Player(layout, roles)
+        self.network = self.player.network
+        self.truth = self.player.truth
+        self.script: list[Action | Serve] = []
+        """What has happened. Played again, it gives the same run."""
+        self.held: set[MessageId] = set()
+        """The messages that stay in flight until `release`."""
+        self.is_cut: Selector = lambda _id: False
+        """Selects the messages that are lost, from now on."""
+        self.clients = 0
+
+    def do(self, action: Action) -> Played:
+        """Play one action."""
+        self.script.append(action)
+        return self.player.do(action)
+
+    def new_client(self) -> Address:
+        """Return the name of a client that has made no request."""
+        self.clients += 1
+        return f"p{self.clients}"
+
+    def begin(self, operation: Operation, at: Address = "f1", **fates: Unpack[Fates]) -> RequestId:
+        """Let a new client make a request, deliver what follows, and return the request's id."""
+        request = self.player.next_request(self.new_client())
+        self.do(Ask(request, at, operation))
+        self.deliver(**fates)
+        return request
+
+    def result(self, request: RequestId) -> Result | None:
+        """Return the answer to a request, or None."""
+        return self.truth.calls[request].result
+
+    def ask(self, operation: Operation, at: Address = "f1", **fates: Unpack[Fates]) -> Result:
+        """Make a request, and let the frontend's timer fire until it answers."""
+        request = self.begin(operation, at, **fates)
+        for _ in range(self.network.layout.settings.timeout):
+            if self.result(request) is None:
+                self.tick(at, **fates)
+        result = self.result(request)
+        if result is None:
+            raise StageError(f"{at} does not answer within its timeout")
+        return result
+
+    def deliver(self, **fates: Unpack[Fates]) -> None:
+        """Deliver the messages in the order of their sending, until only held ones are left."""
+        hold, lose, repeat = fates.get("hold"), fates.get("lose"), fates.get("repeat")
+        while due := [each for each in self.network.in_flight if each not in self.held]:
+            if hold is not None and hold(due[0]):
+                self.held.add(due[0])
+            elif self.is_cut(due[0]) or (lose is not None and lose(due[0])):
+                self.do(Drop(due[0]))
+            elif repeat is not None and repeat(due[0]):
+                self.held.add(due[0])
+                self.do(Deliver(due[0], is_repeated=True))
+            else:
+                self.do(Deliver(due[0]))
+
+    def release(self, selects: Selector | None = None) -> None:
+        """Let held messages arrive. There must be one, or the race has not been arranged."""
+        released = {each for each in self.held if selects is None or selects(each)}
+        if not released:
+            raise StageError("no message is held")
+        self.held -= released
+        self.deliver()
+
+    def tick(
+        self, *nodes: Address, suspects: Iterable[Broker] = (), **fates: Unpack[Fates]
+    ) -> None:
+        """Fire the timers of some nodes. They suspect these brokers, and the stopped ones."""
+        stopped = [each for each in self.network.layout.brokers if each in self.network.stopped]
+        self.do(Elapse(ROUND_MS))
+        for node in nodes:
+            self.do(Fire(node, frozenset({*suspects, *stopped})))
+        self.deliver(**fates)
+
+    def coordinate(
+        self, passes: int = 12, suspects: Iterable[Broker] = (), **fates: Unpack[Fates]
+    ) -> None:
+        """Let c1 and the vnodes work, while the frontends keep their views."""
+        for _ in range(passes):
+            self.tick("c1", "v1", "v2", suspects=suspects, **fates)
+
+    def produce(
+        self, value: str, at: Address = "f1", key: bytes | None = b"k", **fates: Unpack[Fates]
+    ) -> Result:
+        """Produce one record to t, and return the answer."""
+        return self.ask(batch(value, key), at, **fates)
+
+    def roll(self, at: Address = "f1", **fates: Unpack[Fates]) -> Result:
+        """Roll the root range, and return the answer."""
+        return self.ask(Roll(ROOT), at, **fates)
+
+    def segment(self, place: int = -1, range_id: RangeId = ROOT) -> Segment:
+        """Return a listed segment, by default the last one of the root range."""
+        return self.truth.log(range_id).segments[place]
+
+    def brokers(self, place: int = -1) -> list[Broker]:
+        """Return the brokers of a segment of the root range; the primary is the first."""
+        return [disk.broker for disk in self.segment(place).replicas]
+
+    def end_faults(self, plan: Serve) -> bool:
+        """Let held messages go, and judge service. Return whether it was due."""
+        self.held.clear()
+        self.script.append(plan)
+        return Service(self.player, plan).play()
