@@ -179,7 +179,7 @@ def run_command(arguments: Sequence[str]) -> Exit:
     reports = ReportFiles(arguments)
     try:
         reports.outdate()
-        with cli.make_context(PROGRAM, list(arguments)) as context:
+        with cli.make_context(PROGRAM, list(arguments), obj=reports) as context:
             return Exit(cli.invoke(context) or Exit.OK)
     except click.exceptions.Exit as end:
         return Exit(end.exit_code)

@@ -108,11 +108,11 @@ def search(
         try:
             return _search_and_free(model, limits, options)
         except ModelError as error:
-            error.run = error.run or _search_failed_run(model, error, max_seconds)
+            error.run = error.run or search_failed_run(model, error, max_seconds)
             raise
 
 
-def _search_failed_run(
+def search_failed_run(
     model: Model, error: ModelError, max_seconds: float | None
 ) -> FailedRun | None:
     """Return a shortest run to the values on which a step raised; None if they are unknown.

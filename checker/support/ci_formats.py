@@ -48,6 +48,19 @@ def junit_xml(
     if is_strict:
         xml.write(written, pretty=True)
         return written.getvalue().decode()
+    return _with_totals(xml)
+
+
+def junit_with_error(report: str, text: str) -> str:
+    """Return a JUnit report with one more suite, that of `junit_error_suite`."""
+    xml = JUnitXml.fromstring(report.encode())
+    for suite in JUnitXml.fromstring(junit_xml(junit_error_suite(text))):
+        xml.add_testsuite(suite)
+    return _with_totals(xml)
+
+
+def _with_totals(xml: JUnitXml) -> str:
+    """Format test suites as JUnit XML, with the overall totals that the schema allows."""
     xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
     del xml._elem.attrib["skipped"]  # noqa: SLF001 - the schema has it only for a suite
     return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above

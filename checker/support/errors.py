@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
+MOST_STEPS = 100
+
 
 class FailedRun(NamedTuple):
     """The run that leads to an error of the model."""
@@ -13,9 +15,12 @@ class FailedRun(NamedTuple):
     """Its steps in words. The error occurs in the last one."""
 
     def lines(self) -> Iterator[str]:
-        """Yield a heading, and the numbered steps."""
+        """Yield a heading, and the numbered steps; of a long run, only the last ones."""
         yield f"The run that leads there, in {self.where}:"
-        yield from (f"{number:>2}. {step}" for number, step in enumerate(self.steps, 1))
+        numbered = [f"{number:>2}. {step}" for number, step in enumerate(self.steps, 1)]
+        if len(numbered) > MOST_STEPS:
+            yield "    ..."
+        yield from numbered[-MOST_STEPS:]
         yield "    ^ the error occurs in this step"
 
 

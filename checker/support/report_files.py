@@ -1,7 +1,7 @@
 """Keeps the report files of an earlier run from passing for those of a command that fails."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise, takewhile
 from pathlib import Path
@@ -31,22 +31,30 @@ class ReportFiles:
         own = list(takewhile(lambda each: each != "--", arguments))
         is_reporting = own[:1] in (["check"], ["conform"]) and not {"-h", "--help"} & {*own}
         self._files = list(_named_files(own)) if is_reporting else []
-        self._notices: dict[Path, str] = {}
+        self._notices: dict[Path, bytes] = {}
 
     def outdate(self) -> None:
         """Replace the reports of an earlier run by a failure, until the command writes its own."""
         for option, path in self._files:
-            if re.match(REPORTS[option], _beginning_of(path)):
+            if _is_report(option, path):
                 self._write(option, path, UNFINISHED)
 
+    def include(self, files: Mapping[str, Path | None]) -> None:
+        """Add and outdate the files, by option, that a command found in its configuration."""
+        self._files = list({*self._files, *((it, path) for it, path in files.items() if path)})
+        self.outdate()
+
     def record_error(self, text: str, *, may_create: bool) -> None:
-        """Write an error to each report that the command has not written."""
+        """Make each report show an error. With `may_create`, also one that does not exist yet."""
         for option, path in self._files:
-            with suppress(OSError):
-                found = _beginning_of(path).decode(errors="replace")
-                is_unwritten = path.is_file() and found in {"", self._notices.get(path)}
-                if is_unwritten or (may_create and not path.exists()):
+            with suppress(OSError, CommandError):
+                if not path.is_file():
+                    if may_create and not path.exists():
+                        self._write(option, path, text)
+                elif not _beginning_of(path) or path.read_bytes() == self._notices.get(path):
                     self._write(option, path, text)
+                elif _is_report(option, path):
+                    _add_error(option, path, text)
 
     def _write(self, option: str, path: Path, text: str) -> None:
         """Write a report that consists of an error. A format that has no such form is emptied."""
@@ -59,7 +67,23 @@ class ReportFiles:
             report = "\n".join(["## No result", "", *ci_formats.code_block(text), ""])
         with suppress(CommandError):  # the command says so, when it writes its own report
             write_file(path, report)
-            self._notices[path] = report
+            self._notices[path] = report.encode()
+
+
+def _add_error(option: str, path: Path, text: str) -> None:
+    """Add an error to a report that the command has written, unless it shows one."""
+    from malachi_model.checker.support import ci_formats  # noqa: PLC0415 - slow to import
+
+    report = path.read_text("utf-8", "replace")
+    if option == "--junit" and not re.search("<(error|failure)[ />]", report):
+        write_file(path, ci_formats.junit_with_error(report, text))
+    elif option == "--markdown" and "\n### Error\n" not in report:
+        write_file(path, "\n".join([report, "### Error", "", *ci_formats.code_block(text), ""]))
+
+
+def _is_report(option: str, path: Path) -> bool:
+    """Return whether a file holds a report of the kind that an option asks for."""
+    return re.match(REPORTS[option], _beginning_of(path)) is not None
 
 
 def _named_files(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:

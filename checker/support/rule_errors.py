@@ -1,13 +1,14 @@
 """Finds the rule that is to blame for an exception, from its traceback."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from types import FrameType
 
 from malachi_model.checker.support.checkouts import path_in_model
-from malachi_model.checker.support.errors import EndlessRuleError, ModelError, RuleError
+from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, ModelError, RuleError
 
 PACKAGE = "malachi_model."
-RULES = (f"{PACKAGE}reference.", f"{PACKAGE}spec.laws.")
+RULES = ("reference.", "spec.laws.")
 """The packages of the rules and the invariants."""
 NO_RESULT = "returns nothing, although it is declared to return a value: add the `return`"
 """The message of the TypeError that `rule_loader` makes such a rule raise."""
@@ -18,9 +19,12 @@ Place = tuple[FrameType, int]
 
 
 def _module_of(frame: FrameType) -> str:
-    """Return the name of a frame's module, followed by a dot; "" for generated code."""
+    """Return the name of a frame's module within its top package; "" for generated code.
+
+    The top package does not count, because `compare` imports each version under its own name.
+    """
     is_generated = frame.f_code.co_filename != frame.f_globals.get("__file__")
-    return "" if is_generated else f"{frame.f_globals.get('__name__')}."
+    return "" if is_generated else f"{frame.f_globals.get('__name__')}.".partition(".")[2]
 
 
 def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
@@ -40,8 +44,7 @@ def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
 
 def _is_checker(module: str) -> bool:
     """Return whether a module is the checker's, apart from those that supervise the rules."""
-    checker = f"{PACKAGE}checker."
-    return module.startswith(checker) and not module.startswith(f"{checker}support.")
+    return module.startswith("checker.") and not module.startswith("checker.support.")
 
 
 def _places(error: BaseException) -> list[Place]:
@@ -70,8 +73,23 @@ def as_rule_error(error: BaseException) -> RuleError | None:
     found = next(filter(None, map(_raised_by_rule, chain)), None)
     found = found or _raised_in_step(chain) or _raised_by_import(error)
     if found is not None and isinstance(error, ModelError):
-        found.run = error.run
+        found.run = error.run or found.run
     return found
+
+
+@contextmanager
+def blaming_rules(run: Callable[[], FailedRun]) -> Iterator[None]:
+    """Turn an exception of a rule in the `with` block into a RuleError, with the run so far."""
+    try:
+        yield
+    except BaseException as error:
+        rule = as_rule_error(error)
+        if rule is None:
+            raise
+        rule.run = run()
+        if rule is error:
+            raise
+        raise rule from error
 
 
 def _raised_by_rule(error: BaseException) -> RuleError | None:

@@ -6,7 +6,7 @@ import sys
 from typing import NoReturn
 
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.rule_errors import RULES
+from malachi_model.checker.support.rule_errors import rule_frames
 from malachi_model.checker.support.rule_loader import guard_reference
 from malachi_model.checker.support.watchdog import WATCHDOG
 
@@ -26,7 +26,6 @@ def supervise_rules() -> None:
 
 def _exit_unless_in_rule(status: int) -> NoReturn:
     """Do what `os._exit` does; but a rule, whose exit code 0 would be a pass, gets SystemExit."""
-    caller = sys._getframe(1).f_globals.get("__name__")  # noqa: SLF001 - documented
-    if f"{caller}.".startswith(RULES):
+    if rule_frames([sys._getframe(1)]):  # noqa: SLF001 - documented
         raise SystemExit(status)
     _exit_at_once(status)

@@ -42,7 +42,7 @@ class Watchdog:
     def start(self, is_stopping: Callable[[], bool]) -> None:
         """Begin to watch. Only the main thread may call this."""
         self.is_stopping = is_stopping
-        signal.signal(signal.SIGALRM, self._sample)
+        signal.signal(signal.SIGALRM, self.sample)
         self.resume()
 
     def resume(self) -> None:
@@ -66,7 +66,7 @@ class Watchdog:
         _, samples = self._calls.get(threading.main_thread().ident or 0, (None, 0))
         return samples * INTERVAL >= LEAST_PATIENCE
 
-    def _sample(self, _number: int, interrupted: FrameType | None) -> None:
+    def sample(self, _number: int, interrupted: FrameType | None) -> None:
         """Count the running call of each thread, and end one that has lasted too long."""
         main = threading.get_ident()
         tops = {**sys._current_frames(), main: interrupted}  # noqa: SLF001 - documented

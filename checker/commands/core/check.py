@@ -195,12 +195,11 @@ def search_and_report(
     """Do the searches and print the report. The files for CI are written even after an error."""
     try:
         run.search_all(chosen)
+        run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
     except BaseException as error:
         if run.note_error(error).rule is not None and run.form == "json":
             run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
         raise
-    else:
-        run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
     finally:
         if junit is not None or markdown is not None:
             from malachi_model.checker.commands.core.check_ci import Results, write_ci_reports  # noqa: PLC0415 - slow to import

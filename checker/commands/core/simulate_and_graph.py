@@ -18,6 +18,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.explore import search_failed_run
 from malachi_model.checker.search.graph import (
     Graph,
     as_dot,
@@ -31,6 +32,7 @@ from malachi_model.checker.search.graph import (
 from malachi_model.checker.search.simulation import WalkReport, simulate
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import (
     complain,
@@ -293,7 +295,12 @@ def graph_command(
 
 def bounded_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
     """Return a scope's state graph up to `depth`; raise CommandError above `max_states`."""
-    graph = reachable_graph(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
+    model = scope.build()
+    try:
+        graph = reachable_graph(model, max_states=max_states, max_depth=depth, show=scope.show)
+    except ModelError as error:
+        error.run = search_failed_run(model, error, None)
+        raise
     if len(graph.nodes) > max_states:
         raise CommandError(
             f"{scope.name} has more than {max_states:,} states:"

@@ -22,6 +22,7 @@ from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope, scope_named
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
@@ -95,6 +96,8 @@ def explore(
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
+        if isinstance(error.__cause__, RuleError):
+            raise error.__cause__ from None
         raise CommandError(str(error)) from None
     if not terminal:
         return serve_explorer(text, port, is_opened=not no_open)

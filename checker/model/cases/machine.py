@@ -515,7 +515,7 @@ class CaseCaller:
         except RuleError as error:
             calls = [*((each.frontend, each.call) for each in self.called), (frontend, name)]
             steps = tuple(f"{who}: {call}".removeprefix(": ") for who, call in calls)
-            error.run = FailedRun("the calls of the case", steps)
+            error.run = FailedRun(f"the case `{self.header.name}`", steps)
             raise
         made = MadeCall(
             frontend,

@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
+from sys import intern
 from typing import Any, Literal
 
 from malachi_model.checker.model.calls import recorded_calls as shown
@@ -37,6 +38,8 @@ from malachi_model.checker.model.cases.request_faults import recorded_faults
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
 from malachi_model.checker.model.findings.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.errors import FailedRun
+from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.clauses import sentence_of
@@ -471,12 +474,14 @@ def replay_recording(trace: Recording, tally: Totals) -> None:
     stem = trace.path.stem
     is_pinned = is_in_deviation_table(header, stem, tally.deviations)
     known = tally.deviations.entries_for(header.implementation)
-    calls = 0
-    for call in trace.read_calls():
-        judged = replay_call(running, call, seen, known)
-        calls += 1
-        tally.calls += 1
-        tally_call(trace, call, tally, header, judged)
+    made: list[str] = []
+    with blaming_rules(lambda: FailedRun(str(trace.path), tuple(made))):
+        for call in trace.read_calls():
+            made.append(intern(f"{call.frontend}: {call.call}"))
+            judged = replay_call(running, call, seen, known)
+            tally.calls += 1
+            tally_call(trace, call, tally, header, judged)
+    calls = len(made)
     pinned = tally.deviations.recordings[stem] if is_pinned else calls
     if is_pinned:
         tally.pinned.add(stem)

@@ -14,8 +14,10 @@ from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.frontend_calls import AbortedError
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import SeedRun
-from malachi_model.checker.observe.simulation.schedule import Schedule
+from malachi_model.checker.observe.simulation.schedule import Action, Schedule
 from malachi_model.checker.observe.simulation.simulator import Simulation
+from malachi_model.checker.support.errors import FailedRun
+from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.spec.commands import CreateTopic, RegisterSegment
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Number
@@ -39,13 +41,24 @@ def play(
     """
     is_detailed = needs_steps or any(each.own for each in members)
     cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
-    _play_actions(cluster, until_departure=until_departure)
+    begun: list[Action] = []
+    with blaming_rules(lambda: _failed_run(schedule.seed, begun)):
+        _play_actions(cluster, begun, until_departure=until_departure)
     cluster.close_down()
     return cluster.run
 
 
-def _play_actions(cluster: Simulation, *, until_departure: bool) -> None:
-    """Set up, run the actions, then audit; with `until_departure`, stop at the first mismatch."""
+def _failed_run(seed: str, begun: Sequence[Action]) -> FailedRun:
+    """Return the run that leads to a rule's error: the actions that had begun by then."""
+    actions = (f"at {each.at} ms, the action {each.name} begins" for each in begun)
+    return FailedRun(f"`cluster --seed {seed}`", (*actions, "the cluster goes on"))
+
+
+def _play_actions(cluster: Simulation, begun: list[Action], *, until_departure: bool) -> None:
+    """Set up, run the actions, then audit; with `until_departure`, stop at the first mismatch.
+
+    Each action is added to `begun` as it begins.
+    """
     run = cluster.run
     create_topics(cluster)
     open_frontends(cluster)
@@ -53,6 +66,7 @@ def _play_actions(cluster: Simulation, *, until_departure: bool) -> None:
         cluster.advance(action.at)
         if until_departure and run.departure:
             return
+        begun.append(action)
         cluster.begin(action)
     cluster.advance()
     if not (until_departure and run.departure):

@@ -3,19 +3,22 @@
 import gc
 import os
 import signal
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import partial
 from traceback import walk_tb
+from types import FrameType
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
-from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.errors import EndlessRuleError, InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
+from malachi_model.checker.support.watchdog import INTERVAL, WATCHDOG
 from malachi_model.checker.tools.compare import changed_findings, results
 from malachi_model.checker.tools.compare.changed_findings import compare_finding
 from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_factory
@@ -204,29 +207,35 @@ def run_tasks(pair: Pair, tasks: Sequence[CompareTask], seconds: float) -> Compa
 
 def run_task(pair: Pair, seconds: float, task: CompareTask) -> Comparison:
     """Run a task with a time limit; note a timeout, interrupt or ordinary error as not compared."""
+    deadline = time.monotonic() + seconds
 
-    def raise_overdue(*_: object) -> None:
-        raise Overdue
+    def watch(number: int, frame: FrameType | None) -> None:
+        """Keep the time limit, and do the work of the watchdog, whose timer this one replaces."""
+        if time.monotonic() >= deadline:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            raise Overdue
+        WATCHDOG.sample(number, frame)
 
     result = Comparison()
     if REQUEST.is_made:
         result.record_stop(task.subject, task.name, "interrupted")
         return result
-    before = signal.signal(signal.SIGALRM, raise_overdue)
+    before = signal.signal(signal.SIGALRM, watch)
     try:
-        signal.setitimer(signal.ITIMER_REAL, min(seconds, 1e8))
+        signal.setitimer(signal.ITIMER_REAL, min(seconds, INTERVAL), INTERVAL)
         return task.work()
     except Overdue:
         result.record_stop(task.subject, task.name, "stopped by --max-seconds")
     except (InternalError, MemoryError):
         raise
-    except (Exception, SystemExit) as error:
+    except (Exception, SystemExit, EndlessRuleError) as error:
         if os.environ.get("MALACHI_MODEL_DEBUG"):
             raise
         result.gaps.append(Gap(task.subject, task.name, describe_error(pair, error)))
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
+        WATCHDOG.resume()
     return result
 
 

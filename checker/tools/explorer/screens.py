@@ -16,6 +16,7 @@ from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, seq
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, decode_text
+from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import links, open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
@@ -138,6 +139,8 @@ def handle_request(request: ScreenRequest) -> Screen:
     try:
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
     except (links.ExplorerError, MalformedError, ModelError) as error:
+        if isinstance(error, ModelError) and (rule := as_rule_error(error)) is not None:
+            raise links.ExplorerError(str(rule)) from rule
         other, line = open_run.version_warning(link), getattr(error, "line", None)
         said = f"line {line}: {error}" if line else str(error)
         raise links.ExplorerError(f"{other} It no longer fits: {said}" if other else said) from None

@@ -1,0 +1,48 @@
+"""A natural next command works, or shows the way."""
+
+import io
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+
+GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/reproduce-an-incident.md"
+
+
+@pytest.fixture(autouse=True)
+def with_incident(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("sys.stdin", io.StringIO())
+    Path("incident.toml").write_text(re.search(r"(?s)```toml\n(.*?)```", GUIDE.read_text())[1])
+
+
+@pytest.mark.slow
+def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
+    assert run(["explore", "expired-range", "--terminal"]) == Exit.OK
+    assert capsys.readouterr().out.startswith("F15 ")
+
+
+@pytest.mark.parametrize(
+    ("command", "last_exit"),
+    [
+        ("judge incident.toml --repaired", Exit.BROKEN),
+        pytest.param("explore F15 --repairs keep-edge", Exit.OK, marks=pytest.mark.slow),
+    ],
+)
+def test_the_commands_that_a_refusal_suggests_work(command, last_exit, capsys):
+    assert run(command.split()) == Exit.USAGE
+    suggested = re.findall(r"malachi-model ((?:judge|explore) [^;`\n]+)", capsys.readouterr().err)
+
+    exits = [run(shlex.split(it) + ["--terminal"] * ("explore" in it)) for it in suggested]
+
+    assert Exit.USAGE not in exits
+    assert exits[-1] == last_exit
+
+
+def test_a_file_in_place_of_a_scope_is_told_where_it_belongs(capsys):
+    assert run(["check", "my-scope.toml"]) == Exit.USAGE
+    assert "scopes.toml" in capsys.readouterr().err
