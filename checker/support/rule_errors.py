@@ -19,12 +19,13 @@ Place = tuple[FrameType, int]
 
 
 def _module_of(frame: FrameType) -> str:
-    """Return the name of a frame's module within its top package; "" for generated code.
+    """Return the name of a frame's module within this project, and a dot; "" for other code.
 
-    The top package does not count, because `compare` imports each version under its own name.
+    The top package may be `malachi_older` too: `compare` imports each version under its own name.
     """
+    package, _, module = f"{frame.f_globals.get('__name__')}.".partition(".")
     is_generated = frame.f_code.co_filename != frame.f_globals.get("__file__")
-    return "" if is_generated else f"{frame.f_globals.get('__name__')}.".partition(".")[2]
+    return module if package.startswith("malachi_") and not is_generated else ""
 
 
 def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:

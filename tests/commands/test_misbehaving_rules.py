@@ -46,7 +46,7 @@ def with_line(copy, line):
         ("frnt.view", "judge incident.toml", "NameError"),
         ("1 / 0", "cluster --frontends reference,reference", "ZeroDivisionError"),
         ("1 / 0", "explore D09 --terminal", "ZeroDivisionError"),
-        (ENDLESS, f"check {SCOPE} --max-seconds 9", "does not return"),
+        (ENDLESS, f"check {SCOPE} --max-seconds 4", "does not return"),
     ],
 )
 def test_a_command_names_a_misbehaving_rule_and_the_run_that_leads_there(copy, line, command, said):

@@ -12,6 +12,8 @@ from shutil import copytree, ignore_patterns
 import pytest
 import yaml
 
+from bench.checkouts import commit_all
+
 ROOT = Path(__file__).resolve().parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text("utf-8"))
 LENGTH = "length = Count(end_offset - start)"
@@ -21,13 +23,27 @@ LEFT_OUT = ignore_patterns(".*", "__pycache__", "tests", "diagrams")
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The sources, with one rule that is wrong."""
-    copied = copytree(ROOT, tmp_path_factory.mktemp("action") / "source", ignore=LEFT_OUT)
-    rolling = copied / "reference" / "rolling.py"
+    """A pull request with one rule that is wrong, as GitHub checks it out: a shallow merge."""
+    folder = tmp_path_factory.mktemp("action")
+    origin, clone = copytree(ROOT, folder / "origin", ignore=LEFT_OUT), folder / "source"
+    commit_all(origin)
+    git(origin, "checkout -qB trunk", "checkout -qb edit")
+    rolling = origin / "reference" / "rolling.py"
     text = rolling.read_text("utf-8")
     assert LENGTH in text
     rolling.write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"), "utf-8")
-    return copied
+    git(origin, "commit -qam Edit", "checkout -q --detach trunk", "merge -q --no-ff -m Merge edit")
+    git(origin, "update-ref refs/pull/1/merge HEAD", "checkout -q trunk")
+    clone.mkdir()
+    git(clone, "init -q", f"remote add origin {origin.as_uri()}")
+    git(clone, "fetch -q --depth=1 origin refs/pull/1/merge", "checkout -q FETCH_HEAD")
+    return clone
+
+
+def git(folder, *commands):
+    settings = "-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false"
+    for each in commands:
+        subprocess.run(["git", *f"{settings} {each}".split()], cwd=folder, check=True)  # noqa: S607
 
 
 def shell_steps() -> list[dict]:
@@ -76,8 +92,8 @@ def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path)
 def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
     inputs = {name: each["default"] for name, each in ACTION["inputs"].items()}
     inputs["arguments"] = "roll 'fencecore-1-1-1'"
-    home, temporary, work = (tmp_path / each for each in ("home", "runner", "work"))
-    for each in (home, temporary, work):
+    home, temporary = tmp_path / "home", tmp_path / "runner"
+    for each in (home, temporary):
         each.mkdir()
     environment = {
         name: value
@@ -89,13 +105,14 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
         "RUNNER_TEMP": str(temporary),
         "GITHUB_ACTIONS": "true",
         "GITHUB_ACTION_PATH": str(source),
+        "GITHUB_BASE_REF": "trunk",
         "GITHUB_OUTPUT": str(tmp_path / "output"),
         "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md"),
     }
     for step in shell_steps():
         done = subprocess.run(
             ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
-            cwd=work,
+            cwd=source,
             env=environment | variables_of(step, inputs),
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -110,7 +127,9 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     assert last.returncode == 1, last.stdout
     assert "::error file=reference/rolling.py,line=" in last.stdout
     assert "a_sealed_length_is_what_closing_answered" in (tmp_path / "summary.md").read_text()
-    assert (temporary / "malachi-reports" / "junit.xml").exists()
+    assert "title=Edited%3A record_seal::" in last.stdout
+    assert "origin/trunk: record\\_seal" in (tmp_path / "summary.md").read_text()
+    assert "origin/trunk: record_seal" in (temporary / "malachi-reports" / "junit.xml").read_text()
     assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
 
 

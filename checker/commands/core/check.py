@@ -73,7 +73,8 @@ if TYPE_CHECKING:
     "--record",
     "is_recording",
     is_flag=True,
-    help="Update the recorded numbers of states and of invariant checks. Needs a checkout.",
+    help="Update the recorded numbers of states and of invariant checks, unless an"
+    " invariant breaks. Needs a checkout.",
 )
 @click.option(
     "--without",

@@ -122,8 +122,10 @@ class SpecVersion:
 
     def error_text(self, error: BaseException) -> str:
         """Describe an exception, with the last file and line of this version in its traceback."""
+        if type(error).__name__ == "RuleError" and error.__cause__:  # that version's class
+            error = error.__cause__
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
-        places = [f"{path}:{line}" for path, line in frames if path]
+        places = [f"{path}:{line}" for path, line in frames if path and "/support/" not in path]
         said = error_line(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
         return " ".join([*places[-1:], said])
 
