@@ -90,6 +90,7 @@ READS = {
 }
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("kind", READS)
 def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(
     copy, kind, monkeypatch, golden
@@ -305,6 +306,7 @@ with Searches() as searches:
     assert said == "[(1, False), (0, False)]\n"
 
 
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("workers", [1, 2])
 def test_random_runs_are_cached_until_a_function_that_they_ran_changes(copy, workers):
     program = f"""

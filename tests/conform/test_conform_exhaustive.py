@@ -313,6 +313,7 @@ def test_a_view_that_no_command_leads_to_has_no_log() -> None:
 
 
 @pytest.mark.slow_except(every=3)
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["D09", "D19", "D21"])
 def test_a_wrong_broker_is_caught_by_some_transition(name: str) -> None:
     broker = faulty_broker_named(name)

@@ -113,6 +113,7 @@ def test_the_demo_server_serves_until_ctrl_c(extra, tmp_path_factory):
     assert (line.count("127.0.0.1:"), server.returncode) == (3, Exit.OK)
 
 
+@pytest.mark.long_except(PLAIN)
 @each_environment
 def test_a_module_imports_only_what_is_installed_with_it(extra, there):
     """This covers what a command imports only for a rare option or input."""

@@ -21,11 +21,11 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import CheckpointError
+from tests.support.sampling import sample_and_sweep
 from tests.support.search_models import below, counters
 
 SIZE = (2, 3, 1)
 WHOLE = (79_149, 411_228, 31)
-KILLS = 20
 
 
 def options(folder: Path | None, **changes: object) -> Options:
@@ -92,13 +92,14 @@ print(report.states, report.transitions, report.depth, report.verdict)
 
 
 @pytest.mark.slow
-def test_twenty_kills_change_nothing(tmp_path: Path) -> None:
+@sample_and_sweep("kills", 4, 20)
+def test_kills_change_nothing(kills, tmp_path: Path) -> None:
     draw = random.Random(20)
     whole = " ".join(map(str, WHOLE)) + " holds\n"
     killed = 0
     searches = 0
 
-    while killed < KILLS:
+    while killed < kills:
         command = [sys.executable, "-c", RUN, str(tmp_path / str(searches))]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
             said = [running.stdout.readline() for _ in range(draw.randint(1, 4)) if running.stdout]

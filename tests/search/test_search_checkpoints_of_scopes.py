@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.scopes.scopes import scope_named
+from tests.support.sampling import sample_and_sweep
 
 pytestmark = pytest.mark.slow
 
@@ -67,8 +68,9 @@ def run_and_kill(folder: Path, scope: str, draw: random.Random) -> str:
         return (said + running.stdout.read()).splitlines()[-1]
 
 
-def test_a_world_that_is_killed_twenty_times_counts_the_same(tmp_path: Path) -> None:
-    scope, kills = "race", 20
+@sample_and_sweep("kills", 3, 20)
+def test_a_world_that_is_killed_again_and_again_counts_the_same(kills, tmp_path: Path) -> None:
+    scope = "race"
     draw = random.Random(21)
     found = scope_named(scope)
     assert found is not None

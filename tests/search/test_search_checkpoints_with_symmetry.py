@@ -16,8 +16,8 @@ from malachi_model.checker.search.model import Law, Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import CheckpointError
 from tests.search.test_search_symmetry import painted, trio
+from tests.support.sampling import sample_and_sweep
 
-KILLS = 5
 OPTIONS = Options(engine="compiled", plain_states=100, checkpoint_seconds=0.0, symmetry=True)
 
 
@@ -102,12 +102,13 @@ def test_a_search_up_to_symmetry_that_is_killed_as_it_writes_goes_on(tmp_path: P
 
 
 @pytest.mark.slow
-def test_five_kills_change_nothing_up_to_symmetry(tmp_path: Path) -> None:
+@sample_and_sweep("kills", 1, 5)
+def test_kills_change_nothing_up_to_symmetry(kills, tmp_path: Path) -> None:
     draw = random.Random(22)
     whole = f"{timeless(search(fencecore(3, 1, 1), options=OPTIONS))}\n"
     killed = searches = 0
 
-    while killed < KILLS:
+    while killed < kills:
         found = run_and_kill(tmp_path / str(searches), "3,1,1", draw.randint(1, 80))
         killed += found is None
         searches += found is not None

@@ -70,6 +70,7 @@ def function(name, draw):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
     draw, names, context = random.Random(seed), [f"f{n}" for n in range(40)], memory.Block(8)

@@ -71,6 +71,7 @@ def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
 
 
 @pytest.mark.slow_except(every=35)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
 def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
     report = report_of(finding.name)

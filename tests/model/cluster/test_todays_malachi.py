@@ -42,6 +42,7 @@ def told(*acts, callers="today", **settings):
 
 
 @pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=5)
 @each_scripted
 def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_code(status):
     assert (shortest_run(status.scope) is not None) == status.is_in_code

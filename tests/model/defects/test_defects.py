@@ -11,6 +11,7 @@ from tests.support.written_cases import verdict_of
 
 
 @pytest.mark.slow_except(every=6)
+@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect) -> None:
     trace = report_of(defect.name).trace

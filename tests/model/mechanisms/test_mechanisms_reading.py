@@ -147,6 +147,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(
     "bounds",
     [

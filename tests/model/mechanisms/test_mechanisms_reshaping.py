@@ -135,6 +135,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize(
     "bounds",
     [

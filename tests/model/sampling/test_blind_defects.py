@@ -13,8 +13,7 @@ RARE = (
 )
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=3)
+@pytest.mark.long
 @pytest.mark.parametrize("name", RARE)
 def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)

@@ -37,6 +37,7 @@ def test_every_default_scope_and_no_other_is_on_record():
 
 
 @pytest.mark.slow_except("client-late")
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["race", "split-again-raft", "client-late"])
 def test_the_counts_depend_on_neither_engine_nor_workers(name):
     ways = Options("plain"), *(Options("compiled", n, plain_states=7) for n in (1, 3))

@@ -14,6 +14,7 @@ from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from tests.support.client_histories import Line, consume, page, produce, rec, whole
 from tests.support.generated_histories import DAMAGES, SHAPES, Cluster, SplitTopic, compared
+from tests.support.sampling import sample_and_sweep
 from tests.support.schemas import validator
 
 DATA = Path(__file__).parents[2] / "data" / "histories"
@@ -362,8 +363,9 @@ def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> N
 
 
 @pytest.mark.slow
-def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing() -> None:
-    for seed in range(2_000):
+@sample_and_sweep("seeds", range(300), range(2_000))
+def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing(seeds) -> None:
+    for seed in seeds:
         lines, is_lost = SplitTopic(seed).history()
         verdict = judge_history(parse_events(iter(enumerate(lines, 1))))
 
@@ -372,8 +374,9 @@ def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing
 
 @pytest.mark.slow
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
-def test_what_retention_took_is_not_lost_where_readers_are_told(delivery: str) -> None:
-    for seed in (*range(500), 2517, 5073):
+@sample_and_sweep("seeds", range(60), range(500))
+def test_what_retention_took_is_not_lost_where_readers_are_told(seeds, delivery: str) -> None:
+    for seed in (*seeds, 2517, 5073):
         cluster = Cluster(seed, shape="duplicates with expiry")
         header, *lines = cluster.history()
         verdict = judge_history(

@@ -64,6 +64,7 @@ def test_a_reported_log_has_its_right_answer(judge, names, kinds):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("first", [0, 60])
 def test_generated_histories_have_the_verdict_of_the_oracle_in_any_log(tmp_path, first):
     rights = set()

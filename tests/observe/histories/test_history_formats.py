@@ -23,6 +23,7 @@ from tests.support.foreign_histories import (
     story,
     written,
 )
+from tests.support.sampling import sample_and_sweep
 
 
 def judged(*arguments: object) -> int:
@@ -70,11 +71,12 @@ def is_hidden_from_kafka(told: Story, fault: str | None) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", [None, *FAULTS])
+@sample_and_sweep("stories", range(5), range(25))
 def test_a_story_has_the_same_verdict_in_every_format(
-    tmp_path: Path, fault: str | None, capsys: pytest.CaptureFixture[str]
+    stories, tmp_path: Path, fault: str | None, capsys: pytest.CaptureFixture[str]
 ) -> None:
     random = Random(f"formats {fault}")
-    for _ in range(25):
+    for _ in stories:
         told = story(random, fault)
         for name, arguments in files(tmp_path, told).items():
             if name != "kafka" or not is_hidden_from_kafka(told, fault):
@@ -432,6 +434,7 @@ def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("seed", range(4))
 def test_damaged_files_are_judged_or_refused_in_one_line(
     tmp_path: Path, seed: int, capsys: pytest.CaptureFixture[str]
@@ -458,10 +461,11 @@ def test_damaged_files_are_judged_or_refused_in_one_line(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
+@sample_and_sweep("seeds", range(25), range(150))
 def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
-    tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
+    seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    for seed in range(150):
+    for seed in seeds:
         entries = Cluster(Random(seed)).history(40, gone)
         is_lost = gone and any((each["type"], each["f"]) == ("ok", "send") for each in entries)
         (tmp_path / "history.json").write_text(written(entries))
@@ -473,10 +477,11 @@ def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
+@sample_and_sweep("seeds", range(25), range(150))
 def test_a_group_that_is_rebalanced_is_blamed_for_losses_alone(
-    tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
+    seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    for seed in range(150):
+    for seed in seeds:
         sent, *others = group_logs(Random(seed), gone)
         is_lost = gone and "success" in sent + others[0]
 

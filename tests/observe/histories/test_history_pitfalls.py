@@ -29,6 +29,7 @@ from tests.support import foreign_histories as foreign
 from tests.support.client_histories import consume, page, produce, whole
 from tests.support.foreign_histories import consumer_log, written
 from tests.support.generated_histories import DAMAGES, SHAPES, Cluster, judged
+from tests.support.sampling import sample_and_sweep
 from tests.support.schemas import validator
 
 with tarfile.open(Path(__file__).parents[2] / "data" / "histories" / "reported.tar.xz") as archive:
@@ -334,8 +335,9 @@ def test_unreported_retention_may_overtake_a_reader_but_brings_no_record_back(ju
 
 
 @pytest.mark.slow
-def test_a_sound_cluster_with_unreported_retention_is_never_blamed():
-    for seed in range(500):
+@sample_and_sweep("seeds", range(100), range(500))
+def test_a_sound_cluster_with_unreported_retention_is_never_blamed(seeds):
+    for seed in seeds:
         cluster = Cluster(seed, shape="duplicates with expiry")
         header, *lines = cluster.history()
         for line in lines:

@@ -82,6 +82,7 @@ def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
 
 
 @pytest.mark.slow_except(every=4)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_log_with_holes_raises_no_false_alarm(seed):
     report = judged(run_with_holes(seed)[1])

@@ -19,6 +19,7 @@ from tests.support.cluster_logs import (
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
 def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
     """Some losses of expired records break no invariant: see docs/reference/cluster.md."""

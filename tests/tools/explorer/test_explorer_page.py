@@ -114,6 +114,7 @@ def tap(page, element):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @PHONES
 def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, height):
     page.set_viewport_size({"width": width, "height": height})
@@ -128,6 +129,7 @@ def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, 
 
 
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @PHONES
 def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, width, height):
     page.set_viewport_size({"width": width, "height": height})
