@@ -9,6 +9,7 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term, fields
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
 from malachi_model.checker.model.network.nodes import Layout, Roles
@@ -103,8 +104,14 @@ def _flaws_of(layout: Layout) -> Iterator[str]:  # noqa: C901 - one case for eac
 
 def roles_of(case: TargetCase) -> Roles:
     """Return the roles of a case, with its defect if it names one. Raises MalformedError."""
-    del case
-    return Roles()
+    if case.defect is None:
+        return Roles()
+    defect = target_defect_named(case.defect)
+    if defect is None:
+        names = [each.name for each in TARGET_DEFECTS]
+        listing = "malachi-model defects --protocol target"
+        raise MalformedError(unknown("defect of the target", case.defect, names, listing))
+    return defect.roles
 
 
 # Playing.

@@ -77,8 +77,8 @@ def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles =
     return Run(player, tuple(taken), was_due)
 
 
-def shrink(failed: Run) -> Run:
-    """Return a shorter run that breaks one of the same invariants.
+def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
+    """Return a shorter run that breaks one of the same invariants, or one of those in `keeping`.
 
     It removes ever smaller stretches of the script. A breach of service needs its phases whole,
     since a phase without some of its deliveries would fail for that reason alone.
@@ -93,7 +93,7 @@ def shrink(failed: Run) -> Run:
         while start > -size and budget > 0:
             run, kept = _play_loosely(failed.player, lines[: max(start, 0)] + lines[start + size :])
             budget -= len(run.player.played) + 1
-            if run.broken & failed.broken:
+            if run.broken & (keeping or failed.broken):
                 best, lines = run, kept
             start = min(start, len(lines)) - size
     return best

@@ -292,7 +292,9 @@ def layout_text(layout: Layout) -> str:
     if settings.segment_max_age_ms is not None:
         parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
     parts += _policy_phrases(settings.default_policy)
-    parts += [f"{old.name} begins at offset {old.next_offset}" for old in layout.topics]
+    for old in layout.topics:
+        start = f" from offset {old.next_offset}" if old.next_offset else ""
+        parts.append(f"an empty topic {old.name}{start}")
     return f"The nodes {' '.join(nodes)}: {', '.join(parts)}."
 
 

@@ -19,9 +19,11 @@ from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
@@ -32,6 +34,8 @@ from malachi_model.checker.report.explanations import remedy_facts
 from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, finding_lines
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.report.spec_lookup import PAGES, find, properties
+from malachi_model.checker.report.target_defects import play_defect
+from malachi_model.checker.report.target_runs import script_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_clause
 from malachi_model.checker.tools.explorer.lessons import lessons
@@ -106,6 +110,30 @@ def describe_clause(name: str) -> Facts:
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
     yield "invariants", ", ".join(invariants_of_clause(name)) or "none; tests check this clause"
     yield "more", f"malachi-model spec {clause.chapter}"
+
+
+def target_defect_names() -> Iterator[str]:
+    """Yield the ids and titles of the defects of the target protocol."""
+    for each in TARGET_DEFECTS:
+        yield from (each.name, each.title)
+
+
+def describe_target_defect(name: str) -> Facts:
+    """Describe a defect of the target protocol, with a short run in which it does harm."""
+    defect = target_defect_named(name)
+    assert defect is not None
+    result = play_defect(defect, is_shrunk=True)
+    yield "defect", f"{defect.name} {defect.title}, of the {defect.role}"
+    yield "the change", defect.change
+    yield from clause_sentences([defect.clause])
+    yield "the run", defect.shown_in.arrange.__doc__ or ""
+    yield "changed", result.problem or ""
+    if result.run.broken:
+        player = result.run.player
+        yield "cluster", wording.layout_text(player.network.layout)
+        yield from ((f"step {at}", it) for at, it in enumerate(script_lines(result.run), 1))
+        yield from (("harm", it) for it in wording.harm_lines(player.played, player.breaches))
+    yield "more", f"malachi-model explore {defect.name}"
 
 
 def describe_property(name: str) -> Facts:
@@ -347,6 +375,7 @@ OTHERS = (
         lambda: (n for it in ASSUMPTIONS for n in (it.name, it.title)),
         describe_assumption,
     ),
+    Catalogue("defect of the target", target_defect_names, describe_target_defect),
     Catalogue("scope", lambda: (each.name for each in SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue("lesson", lessons, describe_lesson),

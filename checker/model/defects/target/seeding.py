@@ -1,0 +1,150 @@
+"""Registers the defects of the target protocol, and plays the run that shows each.
+
+A defect is a mistake in one role's answer to one kind of event. It becomes a step function in
+`Roles`. Its run is arranged by hand, so it is short and needs no lucky seed.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Literal, TypeVar
+
+from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.role_errors import playing
+from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
+from malachi_model.checker.model.network.statements import statement_in
+from malachi_model.reference.target.events import Delivery
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Log, Segment, Topic
+from malachi_model.spec.vocabulary import RangeId
+
+Role = Literal["frontend", "store", "vnode", "coordinator"]
+Mistake = TypeVar("Mistake", bound=Callable[[Any, Any], Any])
+AnyNode = TypeVar("AnyNode", bound=Node)
+
+
+@dataclass(frozen=True, slots=True)
+class Arrangement:
+    """A run that is arranged by hand. When it has ended, the faults end and service is judged."""
+
+    layout: Layout
+    arrange: Callable[[Stage], None]
+
+    def play(self, roles: Roles, who: str) -> Run:
+        """Play the run up to its first breach. Raises ModelError if a role misbehaves."""
+        stage = Stage(self.layout, roles)
+        with playing(stage.player, who):
+            try:
+                self.arrange(stage)
+            except StageError:
+                # These roles do not get into the race, so the rest of it cannot harm them.
+                return Run(stage.player, tuple(stage.script))
+            was_due = stage.end_faults(Serve(0, (TOPIC,)))
+            return Run(stage.player, tuple(stage.script), was_due)
+        return Run(stage.player, tuple(stage.script))
+
+
+def arranged(**settings: Any) -> Callable[[Callable[[Stage], None]], Arrangement]:  # noqa: ANN401 - of `small_layout`
+    """Turn a function into an arrangement, on a small cluster with these settings."""
+    return lambda arrange: Arrangement(small_layout(**settings), arrange)
+
+
+@dataclass(frozen=True, slots=True)
+class TargetDefect:
+    """A role that lacks a guard, the run that shows it, and the invariant that must break there."""
+
+    name: str
+    role: Role
+    trigger: Any
+    """The class, or the union of classes, of the messages or other events that it gets wrong."""
+    mistake: Callable[[Any, Any], tuple[Any, Sends] | None]
+    """Takes the role's step. Where it returns None, the true role takes it."""
+    shown_in: Arrangement
+    caught_by: str
+
+    @property
+    def title(self) -> str:
+        """A second name, such as `BLANK-STORE-VOTES`."""
+        return self.mistake.__name__.upper().replace("_", "-")
+
+    @property
+    def clause(self) -> str:
+        """The clause that the role breaks."""
+        return statement_in(self.mistake).clause
+
+    @property
+    def change(self) -> str:
+        """What the role does wrong, in a sentence."""
+        return statement_in(self.mistake).sentence
+
+    def wrong_step(self, node: Node, event: Event) -> tuple[Any, Sends] | None:
+        """Return the step of the defective role, or None where it is that of the true one."""
+        cause = event.message if isinstance(event, Delivery) else event
+        return self.mistake(node, event) if isinstance(cause, self.trigger) else None
+
+    @property
+    def roles(self) -> Roles:
+        """The four roles, one of which has this defect."""
+        true_step = getattr(Roles(), self.role)
+
+        def step(node: Node, event: Event) -> tuple[Any, Sends]:
+            return self.wrong_step(node, event) or true_step(node, event)
+
+        return Roles(**{self.role: step})
+
+    def play(self) -> Run:
+        """Play the run that shows this defect."""
+        return self.shown_in.play(self.roles, f"the run of {self.name}")
+
+
+SEEDED: list[TargetDefect] = []
+
+
+def seeder(role: Role) -> Callable[..., Callable[[Mistake], Mistake]]:
+    """Return the decorator that registers the mistakes of a role."""
+
+    def seeded(
+        number: int, trigger: object, shown_in: Arrangement, caught_by: Callable[..., object]
+    ) -> Callable[[Mistake], Mistake]:
+        def register(mistake: Mistake) -> Mistake:
+            name = f"T{number:02}"
+            SEEDED.append(TargetDefect(name, role, trigger, mistake, shown_in, caught_by.__name__))
+            return mistake
+
+        return register
+
+    return seeded
+
+
+# What several mistakes do.
+
+
+def misconfigured(
+    step: Callable[[AnyNode, Any], tuple[AnyNode, Sends]],
+    node: AnyNode,
+    event: Event,
+    settings: Mapping[str, Any],
+) -> tuple[AnyNode, Sends]:
+    """Take one step with other settings."""
+    after, sends = step(replace(node, settings=replace(node.settings, **settings)), event)
+    return replace(after, settings=node.settings), sends
+
+
+def without(
+    stepped: tuple[AnyNode, Sends], is_dropped: Callable[[Any], bool]
+) -> tuple[AnyNode, Sends]:
+    """Return a step without some of its messages."""
+    node, sends = stepped
+    return node, tuple(each for each in sends if not is_dropped(each.message))
+
+
+def with_logs(topic: Topic, change: Callable[[RangeId, Log], Log]) -> Topic:
+    """Return a topic in which each log is changed."""
+    logs = topic.logs.update((key, change(key, log)) for key, log in topic.logs.items())
+    return replace(topic, logs=logs)
+
+
+def with_segments(topic: Topic, change: Callable[[Segment], Segment]) -> Topic:
+    """Return a topic in which each segment is changed."""
+    return with_logs(topic, lambda _, log: replace(log, segments=tuple(map(change, log.segments))))
