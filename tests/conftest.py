@@ -42,7 +42,8 @@ def as_in_the_foreground() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def without_random_runs() -> Iterator[None]:
     """A `check` in this process plays no random runs, unless a test asks for some."""
-    with patch.dict(check_run.RUNS, dict.fromkeys(check_run.RUNS, 0)):
+    none = dict.fromkeys(check_run.RUNS, 0)
+    with patch.dict(check_run.RUNS, none), patch.dict(check_run.TARGET_RUNS, none):
         yield
 
 

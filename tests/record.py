@@ -20,7 +20,7 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Level
-from malachi_model.checker.model.scopes.scopes import BEYOND, OPEN, SCOPES, scope_named
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
@@ -142,7 +142,7 @@ def run_command(*arguments: str) -> None:
 
 def record_sizes(limit: int | None) -> int:
     """Record the default scopes and the small searches; return how many larger ones are left."""
-    others = [each for each in SCOPES if each.size and each.level is not Level.QUICK]
+    others = [each for each in ALL_SCOPES if each.size and each.level is not Level.QUICK]
     small = [each.name for each in others if each.size.states < (limit or SMALL_STATES)]
     every = list(figures())
     chosen = [each for each in every if each.states < (limit or each.limit)]

@@ -45,7 +45,8 @@ def _trace_lines(trace: Trace, command: str | None, steps: Sequence[ShownStep]) 
         if trace.loop == number - 1:
             yield "And for ever:"
         yield f"{number:>{width}}. {step.label}"
-        for line in (*step.lines(), *(diff_lines(before, after) or ("nothing changes",))):
+        changes = diff_lines(before, after) or ("nothing changes",) * bool(before)
+        for line in (*step.lines(), *changes):
             yield f"{'':>{width}}    {line}"
     if trace.remark:
         yield trace.remark
@@ -61,13 +62,21 @@ def displayed_trace(scope: Scope, trace: Trace) -> Trace:
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
+def first_run_lines(scope: Scope, trace: Trace) -> list[str]:
+    """Return the lines that say how a counterexample's initial state came about, if any."""
+    if not (scope.first and scope.show(trace.initial)):  # it has no state if that run failed
+        return []
+    return ["First, with the messages of each line in order:", *(f"    {it}" for it in scope.first)]
+
+
 def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
     """Format a counterexample as text, with the clause of its invariant and a rerun command.
 
     Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
     """
     steps = steps or replay_steps(scope.build(), trace)
-    told = format_trace(displayed_trace(scope, trace), steps=steps)
+    shown = format_trace(displayed_trace(scope, trace), steps=steps)
+    told = "\n".join([*first_run_lines(scope, trace), shown])
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
     return f"{told}{said}\nSee it again: {command}"

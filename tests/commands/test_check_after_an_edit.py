@@ -119,10 +119,10 @@ def test_every_shipped_model_has_a_key_and_leaves_no_state_behind(copy):
 from checker.report.expectations import expectation_of, expected_records
 from checker.search.explore import search
 from checker.model.findings.assumptions import ASSUMPTIONS
-from checker.model.scopes.scopes import SCOPES
+from checker.model.scopes.scopes import ALL_SCOPES
 from checker.model.scopes.parallel_searches import Job, Searches
 assumed = map(expectation_of, ASSUMPTIONS)
-jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *assumed)]
+jobs = [Job(each.build) for each in (*ALL_SCOPES, *expected_records(), *assumed)]
 with Searches() as searches:
     print(sum(searches.cached_report(job) is not None for job in jobs))
     for job in jobs[::12]:

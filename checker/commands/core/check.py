@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 @click.option(
     "-x", "--fail-fast", "is_fail_fast", is_flag=True, help="Stop at the first broken invariant."
 )
-@options.repair_options
+@options.protocol_options
 @options.int_option("--max-states", said="Stop a scope after about this many states.")
 @click.option("--max-seconds", type=seconds, help="Stop a scope after this many seconds.")
 @click.option(
@@ -102,6 +102,7 @@ def check(
     level: Level | None,
     is_fail_fast: bool,
     repairs: tuple[str, ...],
+    is_target: bool,
     max_states: int | None,
     max_seconds: float | None,
     data: str,
@@ -124,7 +125,8 @@ def check(
 
     Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
     every defect and finding still gives its recorded result. It also plays a fixed set of random
-    runs of the repaired protocol, unless you limit the search or choose only some repairs.
+    runs of the repaired protocol and of the target, unless you limit the search or choose only some
+    repairs. With --protocol, it checks that protocol alone.
 
     If an invariant breaks, you see a counterexample at once, and at the end the shortest one with
     the functions that you have edited. The command also fails if the number of states, or of checks
@@ -148,6 +150,11 @@ def check(
     if without and folder is not None:
         raise click.UsageError(
             "saved cases are checked against all invariants: leave out --without"
+        )
+    is_documented = click.get_current_context().params["protocol"] == "documented"
+    if is_target or is_documented or repairs:
+        chosen = check_run.of_protocol(
+            chosen, is_target=is_target, is_repaired=bool(repairs), are_named=bool(names)
         )
     chosen = check_run.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
     chosen = check_run.without_invariants(without, chosen) if without else chosen
@@ -178,10 +185,14 @@ def check(
     run.is_audited, run.most_traces = is_audited, most_traces or 1
     run.is_verbose, run.is_named = is_verbose, bool(names)
     run.is_recording, run.is_cached, run.is_fail_fast = is_recording, not is_fresh, is_fail_fast
-    run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
+    is_partial = names or is_recording or without or repairs or is_target
+    run.has_records = data == "explicit" and not is_partial
     run.is_brief = form == "text" and not (is_verbose or junit or is_fail_fast)
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
-    run.seeds = range(0) if is_limited else check_run.seeds_for(level or Level.QUICK, repairs)
+    if not (is_limited or is_documented):
+        level = level or Level.QUICK
+        run.seeds = range(0) if is_target else check_run.seeds_for(level, repairs)
+        run.target_seeds = range(0 if repairs else check_run.TARGET_RUNS[level])
     chosen = run.claim_share(chosen)
     return search_and_report(run, chosen, shard, junit, markdown)
 

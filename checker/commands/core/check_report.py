@@ -15,6 +15,7 @@ from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.counterexamples import (
     displayed_trace,
+    first_run_lines,
     steps_without_messages,
     trace_json,
     trace_report,
@@ -420,14 +421,16 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    is_promise = law.name in harm.INVARIANTS  # its clause is only one way to keep it
+    # The clause of a promise is only one way to keep it.
+    is_promise = scope.is_target or law.name in harm.INVARIANTS
     yield wrap_sentence(f"Promise: {law.sentence}" if is_promise else f"Rule: {sentence}", "  ")
     yield wrap_sentence(f"Harm: {describe_harm(scope, first.trace)}", "  ")
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
-    yield from known_finding_hint(scope, law.name) if scope.size is None else ()
+    yield from () if scope.size or scope.is_target else known_finding_hint(scope, law.name)
     yield from edit_lines(edited, effect.functions if effect else ())
-    yield f"To see what else breaks, add --without {law.name}"
+    if not scope.again:
+        yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
@@ -461,13 +464,13 @@ def _counterexample_lines(
 
     The step of `effect` is marked.
     """
+    lines = first_run_lines(scope, trace)
     steps, trace = replay_steps(scope.build(), trace), displayed_trace(scope, trace)
     states = [trace.initial, *(move.parts for move in trace.moves)]
     changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
     if is_abridged:
         changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
-    lines: list[str] = []
     for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1):
         if trace.loop == number - 1:
             lines.append("And for ever:")

@@ -6,6 +6,7 @@ from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,7 @@ from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.model.scopes.scopes import (
-    SCOPES,
+    ALL_SCOPES,
     no_such_scope,
     repaired_scope,
     scope_named,
@@ -38,7 +39,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
-from malachi_model.checker.support.edits import Edit
+from malachi_model.checker.support.edits import Edit, edited_definitions
 from malachi_model.checker.support.error_reports import ErrorReport, error_report, show_error
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import Show, complain
@@ -46,12 +47,17 @@ from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.random_runs import Playing, Sampled
+    from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
 
+SCOPES = ALL_SCOPES
+"""The scopes from which a check takes those of its level."""
 RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs a check of each level plays."""
+TARGET_RUNS = {Level.QUICK: 1_500, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
+"""The same for the target protocol."""
+TARGET_SOURCES = ("reference/target/", "checker/model/network/")
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
 VERDICTS = {
@@ -91,6 +97,24 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
 def seeds_for(level: Level, repairs: Collection[str]) -> range:
     """Return the seeds of a check's random runs; none if only some repairs are asked for."""
     return range(0 if 0 < len(repairs) < len(REPAIRS) else RUNS[level])
+
+
+def of_protocol(
+    scopes: Sequence[Scope], *, is_target: bool, is_repaired: bool, are_named: bool
+) -> tuple[Scope, ...]:
+    """Return the scopes that fit the chosen protocol. Raises CommandError for another's name."""
+    kept = []
+    for scope in scopes:
+        has_repairs = bool(naming.parse_name(scope.name).repairs)
+        if scope.is_target == is_target and (is_repaired or not has_repairs):
+            kept.append(scope)
+        elif are_named:
+            own = "target" if scope.is_target else "repaired" if has_repairs else "documented"
+            raise CommandError(
+                f"{scope.name} is a scope of the {own} protocol: leave out the option that"
+                " chooses another"
+            )
+    return tuple(kept)
 
 
 def with_repairs(
@@ -183,6 +207,10 @@ class CheckRun:
     tallies: "dict[int, Tally]" = field(default_factory=dict)
     """The results of the samples of random runs that have ended, by their indices."""
     sampled: "Sampled | None" = None
+    target_seeds: range = range(0)
+    target_tallies: "dict[int, Tally]" = field(default_factory=dict)
+    target_sampled: "TargetSampled | None" = None
+    """Like the three fields before them, which are about the repaired protocol."""
     failed_run: tuple[Scope, Report] | None = None
     """The scope that consists of the shrunk failing run, and its report."""
     is_violation_shown: bool = False
@@ -259,8 +287,14 @@ class CheckRun:
             names = (each.name for each in records if each.kind == kind)
             done = {each.record.name for each in caught}
             found[f"{kind}s"] = [each for each in names if each not in done]
-        if self.sampled and not self.sampled.is_complete and self.sampled.tally.failing is None:
-            found["random runs"] = [f"{len(self.seeds) - self.sampled.tally.runs} seeds"]
+        found["random runs"] = [
+            f"{len(seeds) - sampled.tally.runs} seeds{of}"
+            for sampled, seeds, of in (
+                (self.sampled, self.seeds, ""),
+                (self.target_sampled, self.target_seeds, " of the target"),
+            )
+            if sampled and not sampled.is_complete and sampled.tally.failing is None
+        ]
         return {kind: names for kind, names in found.items() if names}
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
@@ -313,7 +347,7 @@ class CheckRun:
             if samples and not any(report.trace for _, report in self.reports):
                 self.finish_random_runs(samples, playing)
             else:
-                self.sampled = None
+                self.sampled = self.target_sampled = None
             if self.is_recording:
                 self.record_results()
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
@@ -330,7 +364,15 @@ class CheckRun:
         invariant is broken.
         """
         scopes = sorted(scopes, key=recorded_states)
-        self.collect_results(scopes, samples)
+        if self.is_fail_fast and _is_target_edited():
+            for is_target in (True, False):
+                if not self.is_broken:
+                    self.collect_results(
+                        [each for each in scopes if each.is_target == is_target],
+                        [each for each in samples if bool(each.target) == is_target],
+                    )
+        else:
+            self.collect_results(scopes, samples)
         if self.is_broken and samples and not self.is_fail_fast:
             left = [each for each in scopes if each.name not in {*self.ahead, *self.overgrown}]
             self.collect_results(left, [])
@@ -350,7 +392,7 @@ class CheckRun:
         with closing(self.run_searches(scopes, samples=samples)) as answers:
             for done, (at, result) in enumerate(answers, 1):
                 if at >= len(scopes):
-                    self.record_tally(at - len(scopes), result)
+                    self.note_sample(samples[at - len(scopes)], result)
                 elif result.stopped_by == "max_states" and self.max_states is None:
                     self.overgrown.add(scopes[at].name)
                 else:
@@ -382,12 +424,27 @@ class CheckRun:
         self.exits.extend(self.expected.exits)
 
     def samples(self) -> "list[Sample]":
-        """Return this check's random runs of the repaired protocol, divided into batches."""
-        if not self.seeds:
+        """Return this check's random runs in batches, those of the two protocols in turn."""
+        if not (self.seeds or self.target_seeds):
             return []
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-        return random_runs.make_samples(random_runs.REPAIRED, self.seeds)
+        repaired = random_runs.make_samples(random_runs.REPAIRED, self.seeds)
+        target = random_runs.make_samples(random_runs.TARGET, self.target_seeds)
+        return [each for pair in zip_longest(repaired, target) for each in pair if each]
+
+    def note_sample(self, sample: "Sample", tally: "Tally") -> None:
+        """Store the result of a batch of runs with those of its protocol."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        seeds = self.target_seeds if sample.target else self.seeds
+        index = seeds.index(sample.seeds[0]) // random_runs.SAMPLE
+        if sample.target is None:
+            self.record_tally(index, tally)
+            return
+        self.target_tallies[index] = tally
+        if random_runs.is_failure_settled(self.target_tallies):
+            self.judge_target_runs(random_runs.sum_tallies(self.target_tallies))
 
     def record_tally(self, index: int, tally: "Tally") -> None:
         """Store the result of a batch of runs; once the first failing run is known, shrink it."""
@@ -407,19 +464,34 @@ class CheckRun:
         self.sampled = sampled
         return sampled
 
+    def judge_target_runs(self, tally: "Tally") -> None:
+        """Store the result of the target's random runs, and shrink any failure."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        is_complete = tally.runs == len(self.target_seeds)
+        self.target_sampled = random_runs.TargetSampled(random_runs.TARGET, tally, is_complete)
+        self.failed_run = self.failed_run or self.target_sampled.failure_as_scope()
+
     def finish_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
         """Add the result of the random runs to the check. With `playing`, play them first."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-        if playing is None or REQUEST.is_made:
-            sampled = self.sampled or self.judge_random_runs(random_runs.sum_tallies(self.tallies))
-        else:
-            sampled = self.judge_random_runs(random_runs.play_all(samples, playing))
+        def total(own: "Sequence[Sample]", ended: "Mapping[int, Tally]") -> "Tally":
+            if playing is None or REQUEST.is_made or self.failed_run is not None:
+                return random_runs.sum_tallies(ended)
+            return random_runs.play_all(own, playing)
+
+        if self.seeds and self.sampled is None:
+            self.judge_random_runs(total([it for it in samples if not it.target], self.tallies))
+        if self.target_seeds and self.target_sampled is None:
+            self.judge_target_runs(total([it for it in samples if it.target], self.target_tallies))
         if self.failed_run is not None:
             self.exits.append(Exit.BROKEN)
             self.reports.append(self.failed_run)
             self.seen[self.failed_run[0].name] = check_report.ExtraAnalyses()
-        elif not sampled.is_complete:
+            if self.failed_run[0].is_target:
+                self.save_counterexamples(*self.failed_run)
+        elif not all(it.is_complete for it in (self.sampled, self.target_sampled) if it):
             self.exits.append(Exit.UNFINISHED)
 
     def remote_player(self) -> "Playing | None":
@@ -533,10 +605,15 @@ class CheckRun:
         if self.folder is None or report.trace is None:
             return
         from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.network.scope_runs import run_of  # noqa: PLC0415 - as above
+        from malachi_model.checker.report.target_runs import save_run  # noqa: PLC0415 - as above
 
         traces = self.seen[scope.name].traces or (report.trace,)
         for place, trace in enumerate(traces, 1):
             name = scope.name if len(traces) == 1 else f"{scope.name}-{place}"
+            if scope.is_target:
+                save_run(self.folder, run_of(scope.build(), trace), name, scope.sentence)
+                continue
             named = (name, scope.sentence, Setup(scope.name))
             save_trace(self.folder, SavedTrace(*named, scope.build(), scope, trace))
 
@@ -601,7 +678,10 @@ class CheckRun:
     def extra_json(self) -> dict[str, object]:
         """Return the JSON fields for defects, findings and random runs, as far as they ran."""
         results = (self.expected, self.sampled)
-        return {key: value for it in results if it for key, value in it.as_json().items()}
+        content = {key: value for it in results if it for key, value in it.as_json().items()}
+        if self.target_sampled is not None:
+            content["target_sampled"] = self.target_sampled.as_json()["sampled"]
+        return content
 
     def notices(self) -> Iterator[str]:
         """Yield the warnings to print after the verdict. Only a run with `--shard` has any."""
@@ -651,7 +731,9 @@ class CheckRun:
         has_rows = self.is_named or self.is_verbose
         if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
             yield f"mode {mode_in_words('authoritative')}"
-        sampled = [*self.sampled.lines()] if self.sampled else []
+        if self.is_verbose and self.target_sampled:
+            yield from self.target_sampled.race_lines()
+        sampled = [line for it in (self.sampled, self.target_sampled) if it for line in it.lines()]
         yield from () if self.verdict == "holds" else sampled
         if self.verdict == "holds":
             yield from check_summary.passed_lines(self.reports, self.expected, sampled)
@@ -748,6 +830,10 @@ class SymbolicRun(CheckRun):
         states = counted(sum(report.states for _, report in self.reports), "symbolic state")
         totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
         yield f"{self.verdict}: {', '.join(totals)}"
+
+
+def _is_target_edited() -> bool:
+    return any(each.path.startswith(TARGET_SOURCES) for each in edited_definitions())
 
 
 def progress_callback(show: Show | None, name: str) -> ProgressFun | None:

@@ -65,6 +65,9 @@ def passed_lines(
     if holes and searched:
         yield "Outside the known holes, no invariant breaks in any scope that was searched."
     yield from _repaired_lines(searched)
+    if of_target := [report for scope, report in searched if scope.is_target]:
+        states = counted(sum(report.states for report in of_target), "state")
+        yield f"The target protocol holds in {counted(len(of_target), 'scope')} ({states})."
     yield from sampled
     if expected is not None:
         if defects := len(expected.defects.caught):

@@ -11,6 +11,7 @@ from pathlib import Path
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.scope_runs import format_state, model_of_run
 from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally, TargetProtocol
 from malachi_model.checker.model.scopes.naming import (
     changed_settings,
@@ -21,7 +22,7 @@ from malachi_model.checker.model.scopes.naming import (
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
-from malachi_model.checker.report.target_runs import save_run
+from malachi_model.checker.report.target_runs import save_run, script_lines
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import InternalError
@@ -182,6 +183,22 @@ class TargetSampled:
         seed = self.tally.failing
         about = f"the random run of seed {seed}, shrunk"
         return save_run(folder, failure, f"target-seed-{seed}", about)
+
+    def failure_as_scope(self) -> tuple[Scope, Report] | None:
+        """Return the shrunk failing run as a scope with one run, and its report; or None."""
+        if (run := self.shrink_failure()) is None:
+            return None
+        seed = self.tally.failing
+        model = model_of_run(f"target-seed-{seed}", run, script_lines(run))
+        scope = Scope(
+            model.name,
+            f"the random run of seed {seed}, shrunk",
+            lambda: model,
+            show=format_state,
+            is_target=True,
+            again=f"malachi-model simulate{self.options} --seed {seed} --walks 1",
+        )
+        return scope, search(model)
 
     def lines(self) -> Iterator[str]:
         """Yield how many random runs were played, and whether one broke an invariant."""

@@ -5,7 +5,7 @@ import click
 from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import say, write_json
@@ -23,10 +23,10 @@ MARKS: dict[Level | None, str] = {
 def scopes(form: Format) -> None:
     """List the scopes that `check` can search: their sizes, and what each is for."""
     if form == "json":
-        write_json("scopes", {"scopes": [scope_json(scope) for scope in SCOPES]})
+        write_json("scopes", {"scopes": [scope_json(scope) for scope in ALL_SCOPES]})
         return
-    width = max(len(scope.name) for scope in SCOPES)
-    for scope in SCOPES:
+    width = max(len(scope.name) for scope in ALL_SCOPES)
+    for scope in ALL_SCOPES:
         marks = (
             MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * supports_symbolic(scope)
         )
@@ -41,10 +41,12 @@ def scopes(form: Format) -> None:
 def symmetries_of(scope: Scope) -> list[str]:
     """Return the names of a scope's symmetries.
 
-    Scopes that are composed of behaviours have none. Their models are slow to build, so they are
-    not built here.
+    Scopes of the target, and those that are composed of behaviours, have none. Their models are
+    slow to build, so they are not built here.
     """
-    return [] if settings_named(scope.name) else [each.name for each in scope.build().symmetries]
+    if scope.is_target or settings_named(scope.name):
+        return []
+    return [each.name for each in scope.build().symmetries]
 
 
 def supports_symbolic(scope: Scope) -> bool:
@@ -69,6 +71,7 @@ def scope_json(scope: Scope) -> dict[str, object]:
         "default": scope.is_searched_at(Level.QUICK),
         "level": scope.level,
         "mode": scope.mode,
+        "is_target": scope.is_target,
         "findings": list(scope.findings),
         "needs": dict(scope.needs),
         "symmetries": symmetries_of(scope),

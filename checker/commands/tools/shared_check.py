@@ -199,6 +199,7 @@ class SharedRun(check_run.CheckRun):
             if part is not None:
                 self.split.setdefault(name, []).append(part)
         self.seeds = self.seeds[self.shard.number - 1 :: self.shard.total]
+        self.target_seeds = self.target_seeds[self.shard.number - 1 :: self.shard.total]
         names = {name for name, _ in own}
         self.own_records = [each for each in records if each.job.batch in names]
         return tuple(each for each in scopes if each.name in names)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk
+from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.reference.target.coordinator import Coordinator
@@ -97,6 +98,14 @@ class Races:
             lost = sum(self.truth.copy_on(disk, segment) is None for disk in segment.replicas)
             if 2 * lost >= len(segment.replicas):
                 yield "too-many-lost"
+
+
+def races_at(truth: Truth, node: Node, message: Message) -> Iterator[str]:
+    """Yield the races that show in a message and in the node that it is about to reach."""
+    if isinstance(node, Store):
+        yield from _at_store(truth, node, message)
+    elif isinstance(node, Vnode):
+        yield from _at_vnode(node, message)
 
 
 def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race

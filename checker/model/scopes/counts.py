@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
@@ -166,7 +166,7 @@ def record_counts(scope: Scope, report: Report) -> None:
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
     record[scope.name] = kept | report_counts(report)
     rows: dict[str, list[str]] = {}
-    for name in (each.name for each in SCOPES if each.level is Level.QUICK):
+    for name in (each.name for each in ALL_SCOPES if each.level is Level.QUICK):
         for invariant, (judged, met, findings) in record.get(name, {}).items():
             rows.setdefault(invariant, []).append(
                 " ".join((f"  {name}", judged, met, *findings)).rstrip()

@@ -82,6 +82,8 @@ class Searches(ExitStack):
             return None
         from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
 
+        # The target's code is in the keys of its own scopes only, and is hashed from memory.
+        import_module("malachi_model.checker.model.network.scope_model")
         try:
             return VerdictCache((model_of_scope, build_model), RULES, runner=__name__)
         except UnknownValueError as error:

@@ -64,10 +64,18 @@ class Scope:
 
     without: tuple[str, ...] = ()
     """The invariants that the user asked to leave out."""
+    is_target: bool = False
+    """Whether it runs the roles of the target protocol."""
+    first: tuple[str, ...] = ()
+    """The lines of the run that has built its initial state, where a report has to show them."""
+    again: str = ""
+    """The command that shows it again, if `check` cannot."""
 
     @property
     def command(self) -> str:
         """The command line that searches this scope."""
+        if self.again:
+            return self.again
         return " --without ".join((f"malachi-model check {shlex.quote(self.name)}", *self.without))
 
     @property

@@ -3,12 +3,14 @@
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import fields
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.model.cluster.settings import CHOICES, UNRELIABLE, Script
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
+from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.scopes.scope_types import Level, Size
 from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml
 from malachi_model.checker.support.wording import DataFileError, unknown
@@ -25,6 +27,7 @@ KEYS: Table = {
     "refused_by": "",
     "idle": [""],
     "world": {},
+    "network": {},
     "needs": {},
     "beyond": {},
 }
@@ -67,6 +70,13 @@ OF_A_WORLD: Table = {
 
 Where the sample is a tuple, the setting may have the type of any of its items.
 """
+OF_A_NETWORK: Table = {
+    **{each.name: [""] if each.default == () else each.default for each in fields(Bounds)},
+    "retention_max_bytes": 0,
+    "goals": {},
+    "like": "",
+}
+"""The settings of a scope of the target protocol, each with a sample value of its type."""
 MOST_IN_OPEN = 3
 """The maximum number of frontends in an open search (one that follows no fixed script).
 
@@ -137,6 +147,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
                 "beyond",
                 f"`beyond.{bound}` has to be [settings, states] or [settings, states, end]",
             )
+    yield from _network_mistakes(entry)
     world = entry.get("world", {})
     if "script" in world:
         yield from _type_mistakes(world, BESIDE_A_SCRIPT)
@@ -153,6 +164,30 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
         yield from _unknown_words(
             kind.__name__.lower(), named, [each.name.lower() for each in kind]
         )
+
+
+def _network_mistakes(entry: Table) -> Iterator[tuple[str, str]]:
+    network = entry.get("network", {})
+    yield from _type_mistakes(network, OF_A_NETWORK)
+    goals = network.get("goals", {})
+    yield from _type_mistakes(goals, {goal: [""] for goal in goals})
+    if "network" in entry and "world" in entry:
+        yield "world", "a scope has a `world` or a `network`, and not both"
+
+
+def network_table(name: str, entries: Mapping[str, Table]) -> Table:
+    """Return the settings of a scope of the target, with those of the scope that it is like."""
+    table = dict(entries[name]["network"])
+    if like := table.pop("like", ""):
+        if like not in takewhile(name.__ne__, entries) or "network" not in entries[like]:
+            raise error_at(name, "like", f"no network {like!r} is defined earlier in the file")
+        table = {**network_table(like, entries), **table}
+    bounds = Bounds(**table)
+    limits = {"brokers": 9, "replicas": bounds.brokers, "frontends": 9, "vnodes": 2}
+    for key, most in limits.items():
+        if not 1 <= getattr(bounds, key) <= most:
+            raise error_at(name, key, f"`{key}` has to be from 1 to {most}")
+    return table
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:

@@ -24,7 +24,7 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
@@ -376,7 +376,7 @@ OTHERS = (
         describe_assumption,
     ),
     Catalogue("defect of the target", target_defect_names, describe_target_defect),
-    Catalogue("scope", lambda: (each.name for each in SCOPES), describe_scope, scope_named),
+    Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue("lesson", lessons, describe_lesson),
     Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, describe_call),

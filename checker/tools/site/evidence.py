@@ -11,7 +11,7 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.scope_types import Level
-from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
 from malachi_model.checker.report.hole_overview import bug_count_sentence, facts_of
@@ -187,7 +187,7 @@ def traceability_page(rows: Sequence[ClauseRow], *, has_tests: bool) -> nodes.se
 
 def scopes_page() -> nodes.section:
     """Return the page of all scopes, by level."""
-    levels = {each.name: each.level for each in SCOPES}
+    levels = {each.name: each.level for each in ALL_SCOPES}
     rows = []
     for each in sorted(
         table_rows.scope_rows(), key=lambda each: list(LEVELS).index(levels[each.id])

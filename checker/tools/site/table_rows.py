@@ -8,7 +8,7 @@ from pathlib import Path
 
 from malachi_model.checker.conform.reports import event_stream
 from malachi_model.checker.conform.scenarios import shipped_scenarios
-from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report.spec_lookup import find, names
 from malachi_model.checker.tools.traceability.clauses import ClauseRow, row_cells
 from malachi_model.spec.clauses import clauses
@@ -37,7 +37,7 @@ def scope_rows() -> Iterator[TableRow]:
 
     A size is recorded only if a complete search found that every invariant holds.
     """
-    for scope in SCOPES:
+    for scope in ALL_SCOPES:
         size = scope.size
         numbers = ("-",) * 3 if size is None else (size.states, size.transitions, size.depth)
         shown = tuple((f"{each:,}" if isinstance(each, int) else each,) for each in numbers)

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.scopes import counts, sizes
 from malachi_model.checker.model.scopes.scope_types import Level
-from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 
@@ -33,7 +33,7 @@ def record(tmp_path, monkeypatch):
 
 
 def test_every_default_scope_and_no_other_is_on_record():
-    assert RECORD.keys() == {each.name for each in SCOPES if each.level is Level.QUICK}
+    assert RECORD.keys() == {each.name for each in ALL_SCOPES if each.level is Level.QUICK}
 
 
 @pytest.mark.slow_except("client-late")

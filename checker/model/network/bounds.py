@@ -1,0 +1,50 @@
+"""The description of an exhaustive scope of the target: its cluster, and what may happen in it.
+
+It is plain data, as the table `network` of a scope in `scopes.toml` gives it. `scope_lines` reads
+the lines in it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """A cluster with one topic `t`, a run that prepares it, and what the search may add to that."""
+
+    brokers: int = 3
+    replicas: int = 3
+    frontends: int = 1
+    coordinators: int = 0
+    vnodes: int = 1
+    """Only v1 has joined at first. When v2 joins, it takes over the topic."""
+    segment_max_bytes: int = 1 << 20
+    retention_max_bytes: int | None = None
+    patience: int = 2
+    timeout: int = 8
+
+    first: tuple[str, ...] = ()
+    """The run that builds the initial state. After each line, all messages arrive in order."""
+    requests: tuple[str, ...] = ()
+    """A client makes each of its requests at any time after the answer to the one before."""
+    ticks: tuple[str, ...] = ()
+    """Each fires at any time after the earlier ones of its node."""
+    faults: tuple[str, ...] = ()
+    """Each can happen once, at any time."""
+    most_faults: int = 1
+    lost: tuple[str, ...] = ()
+    """The messages that never arrive. Any other arrives at any time, or never."""
+    repeats: bool = False
+    """Whether each message can arrive any number of times."""
+    must_succeed: bool = False
+    """Whether each request has to succeed in each run in which all messages arrive."""
+    goals: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """For each goal, the conditions that some state has to meet all at once."""
+
+
+class LineError(ValueError):
+    """A line of a scope is not understood, or cannot happen."""
+
+    def __init__(self, line: str, reason: str) -> None:
+        super().__init__(f"{line!r} {reason}")
+        self.line = line

@@ -1,0 +1,224 @@
+"""The judges of a search: two ghost variables, and the invariants of the random runs on them.
+
+A ghost variable is part of a state, but no role can read it. `facts` and `calls` hold what
+`judge.Judge` keeps in a run, and with the stores they make up a `Truth`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache, partial
+from typing import Any
+
+from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.answer_invariants import ANSWER_INVARIANTS
+from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
+from malachi_model.checker.model.network.judge import breaches_of
+from malachi_model.checker.model.network.listing_invariants import (
+    LISTING_INVARIANTS,
+    Change,
+    latest_change,
+)
+from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.service_invariants import (
+    Answered,
+    every_valid_request_succeeds,
+)
+from malachi_model.checker.model.network.statements import statement_in
+from malachi_model.checker.model.network.truth import (
+    Call,
+    Listing,
+    Truth,
+    next_listing,
+    with_new_records,
+)
+from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
+from malachi_model.reference.target.messages import (
+    Forward,
+    Message,
+    Operate,
+    Response,
+    TopicCommand,
+)
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import RequestId, Segment, Span, Topic
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import RangeId, SegmentId, TopicName, VnodeId
+
+FACTS, CALLS = "facts", "calls"
+NOW = 0
+"""The time on every clock. Segments roll and expire by their size in a scope."""
+
+Calls = Map[RequestId, Call]
+Harms = Mapping[str, str]
+"""The harm in words, by the name of each invariant that is broken."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invariants:
+    """The invariants of a search, by what they are given. A user's own go at the end."""
+
+    of_segments: tuple[Callable[[Truth, Segment], str | None], ...] = COPY_INVARIANTS
+    """Their truth has no calls."""
+    of_changes: tuple[Callable[[Truth, Change], str | None], ...] = LISTING_INVARIANTS
+    """Their truth has no stores. They judge a change in each state until the next change."""
+    of_answers: tuple[Callable[[Truth, Call], str | None], ...] = ANSWER_INVARIANTS
+    """Their truth has no stores."""
+
+
+SAFETY = Invariants()
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What was ever listed, written and promised. The fields are those of `Truth`."""
+
+    listings: Map[TopicName, tuple[Listing, ...]]
+    written: Map[SegmentId, Span]
+    promised: Map[RangeId, int]
+    joined: frozenset[VnodeId]
+
+
+def ghosts_of(truth: Truth) -> tuple[Facts, Calls]:
+    """Return the ghost variables for the state that a run has reached."""
+    listings = Map((name, tuple(history)) for name, history in truth.listings.items())
+    facts = Facts(listings, Map(truth.written), truth.promised, truth.joined)
+    return facts, Map(truth.calls)
+
+
+def after_store_step(facts: Facts, store: Store) -> Facts:
+    """Note the records that a store is the first to have."""
+    written = facts.written.update(
+        (segment_id, with_new_records(facts.written.get(segment_id), copy.span))
+        for segment_id, copy in store.copies.items()
+    )
+    return replace(facts, written=written)
+
+
+def after_vnode_step(facts: Facts, before: Vnode, after: Vnode, cause: Message | None) -> Facts:
+    """Note what a vnode lists now, and that it has joined."""
+    listings = facts.listings
+    # The judges ask only which command or commit made a change. Any other cause would tell states
+    # apart that have the same future.
+    cause = cause if isinstance(cause, Operate | Forward) else None
+    for name, entry in after.entries.items():
+        if entry != before.entries.get(name):
+            history = listings.get(name) or (Listing(Topic(name)),)
+            if (listing := next_listing(history[-1], entry, cause, NOW)) is not None:
+                listings = listings.set(name, (*history, listing))
+    joined = facts.joined | {after.name} if after.ring else facts.joined
+    return replace(facts, listings=listings, joined=joined)
+
+
+class Judges:
+    """Judges the states and the answers of one search."""
+
+    def __init__(self, layout: Layout, invariants: Invariants) -> None:
+        self.layout = layout
+        self.invariants = invariants
+        # The search asks for each invariant by itself, and one call judges all of a kind.
+        self._of_segments = cache(self._judge_segments)
+        self._of_changes = cache(self._judge_changes)
+        self._of_answers = cache(self._judge_answers)
+
+    def truth(self, facts: Facts, calls: Calls = Map(), stores: Iterable[Store] = ()) -> Truth:
+        """Put together what the invariants look at."""
+        return Truth(
+            self.layout.settings,
+            {store.disk.broker: store for store in stores},
+            facts.listings,
+            facts.written,
+            calls,
+            facts.promised,
+            facts.joined,
+            latest_clock=NOW,
+        )
+
+    def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:
+        """Note that a request begins."""
+        return calls.set(ask.request, self.truth(facts).begin(ask.request, ask.operation))
+
+    def after_answers(
+        self, facts: Facts, calls: Calls, responses: Iterable[Response]
+    ) -> tuple[Facts, Calls]:
+        """Note the answers that a frontend sends, and what they promise."""
+        for response in responses:
+            truth, begun = self.truth(facts), calls[response.request]
+            call = replace(begun, result=response.result, until=truth.index_for(begun.operation))
+            facts = replace(facts, promised=truth.promised_after(call))
+            # The answer is judged in this step. Later, only the end of a command matters, and the
+            # other times would tell states apart that have the same future.
+            until = call.until if isinstance(call.operation, TopicCommand) else 0
+            calls = calls.set(call.request, replace(call, since=0, promised=Map(), until=until))
+        return facts, calls
+
+    def laws(self) -> tuple[Law, ...]:
+        """Return the invariants of segments and of changes, as invariants of states."""
+        kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
+            (self.invariants.of_segments, (FACTS, *self.layout.brokers), self._of_segments),
+            (self.invariants.of_changes, (FACTS, CALLS), self._of_changes),
+        )
+        return tuple(
+            Law(*title_of(each), reads, partial(_is_kept, each.__name__, judge))
+            for invariants, reads, judge in kinds
+            for each in invariants
+        )
+
+    def step_laws(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
+        """Return the invariants of answers, for the rules that can send one."""
+        return tuple(
+            StepLaw(*title_of(each), rule_names, partial(_is_kept, each.__name__, self.in_step))
+            for each in self.invariants.of_answers
+        )
+
+    def in_state(self, state: Parts) -> Harms:
+        """Return the harms that a state shows."""
+        stores = (state[broker] for broker in self.layout.brokers)
+        of_segments = self._of_segments(state[FACTS], *stores)
+        return {**of_segments, **self._of_changes(state[FACTS], state[CALLS])}
+
+    def in_step(self, _step: Step | None, before: Parts, after: Parts) -> Harms:
+        """Return the harms of the answers that are sent between two states."""
+        return self._of_answers(before[FACTS], before[CALLS], after[CALLS])
+
+    def unserved(self, facts: Facts, calls: Calls) -> str | None:
+        """Say which request has not succeeded so far, or return None."""
+        truth, live = self.truth(facts, calls), frozenset(self.layout.brokers)
+        answers = (Answered(calls[request], live) for request in sorted(calls))
+        return next(filter(None, (every_valid_request_succeeds(truth, it) for it in answers)), None)
+
+    def _judge_segments(self, facts: Facts, *stores: Store) -> Harms:
+        truth = self.truth(facts, stores=stores)
+        return _harms(self.invariants.of_segments, truth, truth.listed())
+
+    def _judge_changes(self, facts: Facts, calls: Calls) -> Harms:
+        truth = self.truth(facts, calls)
+        changes = (latest_change(truth, name) for name in sorted(facts.listings))
+        return _harms(self.invariants.of_changes, truth, filter(None, changes))
+
+    def _judge_answers(self, facts: Facts, before: Calls, after: Calls) -> Harms:
+        truth, harms = self.truth(facts, after), dict[str, str]()
+        for request in sorted(after):
+            ended = after[request]
+            begun = before.get(request) or truth.begin(request, ended.operation)
+            if ended.result != begun.result:
+                call = replace(begun, result=ended.result, until=truth.index_for(ended.operation))
+                truth.calls = after.set(request, call)
+                truth.promised = truth.promised_after(call)
+                harms |= _harms(self.invariants.of_answers, truth, [call])
+        return harms
+
+
+def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) -> Harms:
+    return dict(breach for each in subjects for breach in breaches_of(invariants, truth, each))
+
+
+def _is_kept(name: str, judge: Callable[..., Harms], *values: object) -> bool:
+    return name not in judge(*values)
+
+
+def title_of(invariant: Callable[..., object]) -> tuple[str, str, str]:
+    """Return the name, the clause and the sentence with which reports show an invariant."""
+    clause, sentence = statement_in(invariant)
+    return invariant.__name__, clause or "own", sentence.partition("\n")[0] or invariant.__name__

@@ -1,0 +1,129 @@
+"""The goals of a scope: conditions on one state, which show that the search reaches its race."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.bounds import LineError
+from malachi_model.checker.model.network.ghosts import CALLS, FACTS, Calls, Facts, Judges
+from malachi_model.checker.model.network.links import Link, link_name
+from malachi_model.checker.model.network.nodes import Node
+from malachi_model.checker.model.network.races import RACES, races_at
+from malachi_model.checker.model.network.scope_lines import KINDS, TOPIC, Reader, segment_id
+from malachi_model.checker.model.network.truth import request_name
+from malachi_model.checker.search.model import Goal, Parts
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.messages import Status
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Segment
+from malachi_model.spec.vocabulary import Page, SegmentId
+
+
+class Condition(NamedTuple):
+    """A predicate on the values of some state variables."""
+
+    reads: tuple[str, ...]
+    holds: Callable[..., bool]
+
+
+def goal_of(
+    name: str, lines: Sequence[str], reader: Reader, judges: Judges, initial: Parts
+) -> Goal:
+    """Return the goal that some state meets all these conditions."""
+    if not lines:
+        raise LineError(name, "is a goal without a condition")
+    conditions = [_condition(line, reader, judges) for line in lines]
+    for line, condition in zip(lines, conditions, strict=True):
+        if not all(each in initial for each in condition.reads):
+            raise LineError(line, "names a link on which no message can arrive")
+    reads = tuple(dict.fromkeys(each for condition in conditions for each in condition.reads))
+    return Goal(name, reads, partial(_are_met, conditions, reads))
+
+
+def _are_met(conditions: Sequence[Condition], reads: Sequence[str], *values: object) -> bool:
+    state = dict(zip(reads, values, strict=True))
+    return all(holds(*(state[name] for name in names)) for names, holds in conditions)
+
+
+def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: PLR0911 - one case for each kind
+    layout = reader.layout
+    match line.replace(": ", " ").split():
+        case [sender, "->", to, kind] if kind in KINDS:
+            return Condition((link_name(sender, to),), partial(_is_in_flight, kind))
+        case [sender, "->", to, race]:
+            reader.require(line, race, [*RACES, *sorted(KINDS)])
+            reads = (FACTS, to, link_name(sender, to))
+            return Condition(reads, partial(_is_about_to_race, race, judges))
+        case [request, "waits"]:
+            return Condition((CALLS,), partial(_has_result, request, "None"))
+        case [request, "gets", *words] if words:
+            return Condition((CALLS,), partial(_has_result, request, " ".join(words)))
+        case [segment, "is", "open" | "sealed" | "moved" | "expired" as stage]:
+            return Condition((FACTS,), partial(_is_at_stage, segment_id(line, segment), stage))
+        case [segment, "is", "sealed", "at", end] if end.isdecimal():
+            return Condition((FACTS,), partial(_is_sealed_at, segment_id(line, segment), int(end)))
+        case [name, "is", "closing", segment]:
+            reader.require(line, name, layout.coordinators)
+            return Condition((name,), partial(_is_closing, segment_id(line, segment)))
+        case [name, "has", "a", "new", "disk"]:
+            reader.require(line, name, layout.brokers)
+            return Condition((name,), lambda store: store.disk not in layout.settings.first_disks)
+        case [name, "has", segment, status]:
+            reader.require(line, name, layout.brokers)
+            reader.require(line, status, [each.value for each in Status])
+            return Condition((name,), partial(_has_copy, segment_id(line, segment), Status(status)))
+        case _:
+            raise LineError(
+                line,
+                "is no condition: write `b1 -> b2: KIND`, `b1 -> b2: RACE`, `p1.1 waits`, `p1.1"
+                " gets RESULT`, `p1.1 gets 2 records`, `t/r0/s0 is open|sealed|moved|expired`,"
+                " `t/r0/s0 is sealed at 1`, `c1 is closing t/r0/s0`, `b1 has a new disk` or `b1"
+                " has t/r0/s0 open|fenced|damaged|removed`",
+            )
+
+
+def _is_in_flight(kind: str, link: Link) -> bool:
+    return any(type(message).__name__ == kind for message, _ in link)
+
+
+def _is_about_to_race(race: str, judges: Judges, facts: Facts, node: Node, link: Link) -> bool:
+    return any(race in races_at(judges.truth(facts), node, message) for message, _ in link)
+
+
+def _has_result(request: str, wanted: str, calls: Calls) -> bool:
+    """Whether a request's result is of a type, or is a page with `N records` or `a skip`."""
+    for call in calls.values():
+        if request_name(call.request) == request:
+            result = call.result
+            names = {"None" if result is None else type(result).__name__}
+            if isinstance(result, Page):
+                names |= {f"{len(result.records)} record", f"{len(result.records)} records"}
+                names |= {"a skip"} if result.skips else set()
+            return wanted in names
+    return False
+
+
+def _listed(wanted: SegmentId, facts: Facts) -> Segment | None:
+    return facts.listings[TOPIC][-1].topic.segment(wanted)
+
+
+def _is_at_stage(wanted: SegmentId, stage: str, facts: Facts) -> bool:
+    segment = _listed(wanted, facts)
+    if segment is None:
+        return stage == "expired" and facts.listings[TOPIC][-1].topic.has_expired(wanted)
+    if segment.seal is None:
+        return stage == "open"
+    return stage == "sealed" or (stage == "moved" and segment.moves > 0)
+
+
+def _is_sealed_at(wanted: SegmentId, end: int, facts: Facts) -> bool:
+    segment = _listed(wanted, facts)
+    return segment is not None and segment.seal is not None and segment.seal.end == end
+
+
+def _is_closing(wanted: SegmentId, coordinator: Coordinator) -> bool:
+    return wanted in coordinator.closings
+
+
+def _has_copy(wanted: SegmentId, status: Status, store: Store) -> bool:
+    return wanted in store.copies and store.copies[wanted].status is status

@@ -1,0 +1,312 @@
+"""The steps of a search of the target: one node takes one event, and its messages join its links.
+
+Each node and each link is a state variable of its own. A step reads its node, that node's outgoing
+links, and the variable that offers the event. So the search calls a role once for each combination
+of those few values, and not once for each state.
+"""
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    DamageCopy,
+    Fire,
+    LoseDisk,
+    Restart,
+)
+from malachi_model.checker.model.network.ghosts import (
+    CALLS,
+    FACTS,
+    NOW,
+    Calls,
+    Judges,
+    after_store_step,
+    after_vnode_step,
+)
+from malachi_model.checker.model.network.nodes import (
+    Node,
+    Roles,
+    crashed,
+    with_blank_disk,
+    with_erased_copy,
+)
+from malachi_model.checker.model.network.scope_lines import Pattern, any_matches
+from malachi_model.checker.search.model import Guard, Outcome, Step
+from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.messages import Message, Request, Response, Sends
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Address
+from malachi_model.reference.target.vnode import Vnode
+
+Link = frozenset[tuple[Message, int]]
+"""The messages in flight from one node to another. Equal ones are numbered from 0."""
+Fault = Restart | LoseDisk | DamageCopy
+
+
+def link_name(sender: Address, to: Address) -> str:
+    """Return the name of a link's state variable."""
+    return f"{sender} -> {to}"
+
+
+def with_messages(link: Link, messages: Iterable[Message], *, is_fair: bool) -> Link:
+    """Return a link with more messages. Unless it is fair, it loses one that it already has."""
+    for message in messages:
+        number = 0
+        while is_fair and (message, number) in link:
+            number += 1
+        link |= {(message, number)}
+    return link
+
+
+class Arrival(NamedTuple):
+    """A message arrives. Unlike `Deliver`, it names the message by its content."""
+
+    sender: Address
+    to: Address
+    message: Message
+    is_repeated: bool
+
+
+Happening = Arrival | Ask | Fire | Fault
+
+
+class Offer(NamedTuple):
+    """Something that can happen to a node, and what is left of its variable afterwards."""
+
+    happening: Happening
+    left: Hashable
+    fresh_id: int = 0
+    """For a node that starts."""
+
+
+class Source(NamedTuple):
+    """A state variable that offers events to a node: a link, or a budget."""
+
+    step_name: str
+    rule_name: str
+    variable: str
+    offers: Callable[[Any], Iterable[Offer]]
+
+
+class Reaction(NamedTuple):
+    """What a node does with an offer. It depends on no other node, link or ghost."""
+
+    offer: Offer
+    label: str
+    node: Node
+    sent: tuple[tuple[int, tuple[Message, ...], Link], ...]
+    """For each link that gets messages: its index among the node's, and those messages."""
+    responses: tuple[Response, ...]
+    is_noted: bool
+    """Whether it can change a ghost variable."""
+
+
+def arrivals(sender: Address, to: Address, link: Link, *, repeats: bool) -> Iterator[Offer]:
+    """Offer each message of a link. One that is lost is simply never taken."""
+    for message, number in link:
+        if (message, number + 1) not in link:
+            left = link if repeats else link - {(message, number)}
+            yield Offer(Arrival(sender, to, message, repeats), left)
+
+
+class Wiring(NamedTuple):
+    """What all steps of a search share."""
+
+    roles: Roles
+    judges: Judges
+    first: tuple[Action, ...]
+    """The run that has built the initial state."""
+    peers: Mapping[Address, tuple[Address, ...]]
+    """For each node, those to which it has a link."""
+    lost: tuple[Pattern, ...]
+    repeats: bool
+    is_fair: bool
+    """Whether no message is lost: each arrives once, also where it has no effect."""
+
+
+class Reactions:
+    """Runs one node's role on the events of one source, once for each pair of their values."""
+
+    def __init__(self, wiring: Wiring, name: Address, source: Source) -> None:
+        self.wiring = wiring
+        self.name = name
+        self.source = source
+        self.to = cache(self._all)
+
+    def _all(self, node: Node, offering: Hashable) -> tuple[Reaction, ...]:
+        offers = self.source.offers(offering)
+        found = (self._one(node, each) for each in offers if _is_possible(node, each.happening))
+        # A message that has no effect now may as well stay in flight: it can still be lost.
+        kept = [
+            each
+            for each in found
+            if self.wiring.is_fair
+            or not isinstance(each.offer.happening, Arrival)
+            or (each.sent or each.responses or each.node != node)
+        ]
+        if len({each.label for each in kept}) < len(kept):
+            kept.sort(key=lambda each: repr(each.offer.happening))
+        return tuple(sorted(kept, key=lambda each: each.label))
+
+    def _one(self, node: Node, offer: Offer) -> Reaction:
+        after, sends = _step(self.wiring.roles, node, offer)
+        responses = tuple(message for _, message in sends if isinstance(message, Response))
+        is_noted = (
+            bool(responses)
+            or isinstance(offer.happening, Ask)
+            or _what_judges_note(after) != _what_judges_note(node)
+        )
+        label = _label(self.name, offer.happening, sends)
+        return Reaction(offer, label, after, self._by_link(sends), responses, is_noted)
+
+    def _by_link(self, sends: Sends) -> tuple[tuple[int, tuple[Message, ...], Link], ...]:
+        wiring, peers = self.wiring, self.wiring.peers[self.name]
+        by_index: dict[int, list[Message]] = {}
+        for to, message in sends:
+            kind = type(message).__name__
+            if isinstance(message, Response) or any_matches(wiring.lost, self.name, to, kind):
+                continue
+            if to not in peers:
+                raise ValueError(f"{self.name} sends {kind} to {to}, and has no link to it")
+            by_index.setdefault(peers.index(to), []).append(message)
+        return tuple(
+            (index, tuple(some), with_messages(frozenset(), some, is_fair=wiring.is_fair))
+            for index, some in by_index.items()
+        )
+
+
+def _is_possible(node: Node, happening: Happening) -> bool:
+    if isinstance(happening, DamageCopy) and isinstance(node, Store):
+        return happening.segment_id in node.copies
+    return True
+
+
+def _step(roles: Roles, node: Node, offer: Offer) -> tuple[Node, Sends]:
+    """Let a node take the step that `transport.Network` would let it take."""
+    match offer.happening:
+        case Arrival(sender, _, message):
+            return roles.step(node, Delivery(sender, message, NOW))
+        case Ask(request, _, operation):
+            return roles.step(node, Delivery(request.client, Request(request, operation), NOW))
+        case Fire(_, suspects):
+            return roles.step(node, Tick(NOW, suspects))
+        case Restart():
+            return roles.step(crashed(node), Start(offer.fresh_id))
+        case LoseDisk():
+            assert isinstance(node, Store)
+            return roles.step(with_blank_disk(node), Start(offer.fresh_id))
+        case DamageCopy(_, segment_id):
+            assert isinstance(node, Store)
+            return roles.step(with_erased_copy(node, segment_id), Damage(segment_id))
+
+
+def _what_judges_note(node: Node) -> object:
+    if isinstance(node, Store):
+        return {key: copy.span for key, copy in node.copies.items() if copy.span.records}
+    return (node.entries, bool(node.ring)) if isinstance(node, Vnode) else None
+
+
+def _label(name: Address, happening: Happening, sends: Sends) -> str:
+    if isinstance(happening, Arrival):
+        said = wording.envelope_text(happening.sender, name, happening.message)
+    else:
+        said = wording.action_text(happening)
+    answers = (
+        f"; {wording.envelope_text(name, to, message)}"
+        for to, message in sends
+        if isinstance(message, Response)
+    )
+    return said + "".join(answers)
+
+
+class NodeRule:
+    """The rule of a step: those reactions of a node that the judges note, or else all others.
+
+    Few reactions are noted. Only their step reads the ghost variables, which all nodes change.
+    """
+
+    def __init__(self, reactions: Reactions, ghosts: tuple[str, ...]) -> None:
+        self.reactions = reactions
+        self.ghosts = ghosts
+        self.wiring, name = reactions.wiring, reactions.name
+        self.links = tuple(link_name(name, to) for to in self.wiring.peers[name])
+
+    def step(self, name: str, rule_name: str) -> Step:
+        """Return the step that applies this rule."""
+        own = (self.reactions.name, self.reactions.source.variable)
+        parts = (*own, *self.links, *self.ghosts)
+        return Step(name, rule_name, parts, parts, self, Guard(own, self.is_enabled))
+
+    def taken(self, node: Node, offering: Hashable) -> list[Reaction]:
+        """Return the reactions that are this rule's outcomes, in their order."""
+        is_noted = bool(self.ghosts)
+        return [each for each in self.reactions.to(node, offering) if each.is_noted == is_noted]
+
+    def is_enabled(self, node: Node, offering: Hashable) -> bool:
+        """Whether the rule has an outcome."""
+        return bool(self.taken(node, offering))
+
+    def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then ghosts
+        """Return the outcomes for the values of the step's variables."""
+        count, outcomes = len(self.links), []
+        for reaction in self.taken(node, offering):
+            links = list(rest[:count])
+            for index, messages, alone in reaction.sent:
+                if self.wiring.is_fair:
+                    links[index] = with_messages(links[index], messages, is_fair=True)
+                else:
+                    links[index] |= alone  # the same, without hashing each message again
+            ghosts = self._noted(node, reaction, rest[count:]) if self.ghosts else ()
+            values = (reaction.node, reaction.offer.left, *links, *ghosts)
+            outcomes.append(Outcome(reaction.label, values))
+        return outcomes
+
+    def _noted(self, before: Node, reaction: Reaction, ghosts: Sequence[Any]) -> Sequence[Hashable]:
+        """Return the ghost variables after a reaction."""
+        after, happening, facts = reaction.node, reaction.offer.happening, ghosts[0]
+        if isinstance(after, Store):
+            return (after_store_step(facts, after),)
+        if isinstance(before, Vnode) and isinstance(after, Vnode):
+            cause = happening.message if isinstance(happening, Arrival) else None
+            return (after_vnode_step(facts, before, after, cause),)
+        return self.wiring.judges.after_answers(facts, ghosts[1], reaction.responses)
+
+
+class AskRule(NodeRule):
+    """A client's next request arrives. Its call begins only now, which is strictest for judges.
+
+    Its source is the variable `calls`, which says how far each client has come.
+    """
+
+    def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then facts
+        """Return the outcome for the values of the step's variables, if there is one."""
+        calls: Calls = offering  # type: ignore[assignment]  # the source is `calls`
+        outcomes, judges = [], self.wiring.judges
+        unnoted = super().__call__(node, offering, *rest)
+        for reaction, (label, values) in zip(self.taken(node, offering), unnoted, strict=True):
+            assert isinstance(reaction.offer.happening, Ask)
+            begun = judges.after_ask(rest[-1], calls, reaction.offer.happening)
+            facts, ended = judges.after_answers(rest[-1], begun, reaction.responses)
+            outcomes.append(Outcome(label, (values[0], ended, *values[2:-1], facts)))
+        return outcomes
+
+    def _noted(self, before: Node, reaction: Reaction, ghosts: Sequence[Any]) -> Sequence[Hashable]:  # noqa: ARG002
+        return ghosts
+
+
+def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Iterator[Step]:
+    """Yield the steps in which a node takes the events of a source."""
+    reactions = Reactions(wiring, name, source)
+    if source.variable == CALLS:
+        yield AskRule(reactions, (FACTS,)).step(source.step_name, source.rule_name)
+        return
+    yield NodeRule(reactions, ()).step(source.step_name, source.rule_name)
+    if isinstance(node, Frontend):
+        yield NodeRule(reactions, (FACTS, CALLS)).step(f"{source.step_name}, answering", "answer")
+    elif isinstance(node, Store | Vnode):
+        yield NodeRule(reactions, (FACTS,)).step(f"{source.step_name}, writing", source.rule_name)

@@ -1,0 +1,260 @@
+"""Reads the lines of a scope as actions, and plays those that build its initial state."""
+
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple, get_args
+
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    DamageCopy,
+    Deliver,
+    Drop,
+    Fire,
+    LoseDisk,
+    Restart,
+)
+from malachi_model.checker.model.network.bounds import Bounds, LineError
+from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles, first_nodes
+from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.truth import request_name
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.hashing import position_of
+from malachi_model.reference.target.messages import (
+    AddVnode,
+    Commit,
+    Consume,
+    Describe,
+    GetCommitted,
+    Message,
+    Operation,
+    Produce,
+    Roll,
+)
+from malachi_model.reference.target.values import Address, Disk, Policy, RequestId, Settings
+from malachi_model.reference.vnodes import RING_BITS
+from malachi_model.spec.commands import (
+    CreateTopic,
+    DeleteTopic,
+    MergeRanges,
+    SealTopic,
+    SplitRange,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import (
+    START,
+    Broker,
+    ByteSize,
+    Cursor,
+    Group,
+    Offset,
+    RangeId,
+    Record,
+    SegmentId,
+    TopicName,
+    VnodeId,
+)
+from malachi_model.spec.vocabulary import Sequence as Seq
+
+TOPIC, BITS = TopicName("t"), 2
+"""The one topic of a scope. The key `b` lies in its lower half, and `a` in the upper."""
+GROUP = Group("g")
+PAGE = 10
+"""How many records a consumer asks for."""
+KINDS = frozenset(kind.__name__ for kind in get_args(Message))
+
+
+def layout_of(bounds: Bounds) -> Layout:
+    """Return the nodes and the settings of a scope's cluster."""
+    size = 1 << RING_BITS
+    at_topic = position_of(TOPIC.encode(), size)
+    tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
+    limit = bounds.retention_max_bytes
+    settings = Settings(
+        first_disks=tuple(Disk(Broker(name), 0) for name in _names("b", bounds.brokers)),
+        replicas=bounds.replicas,
+        tokens=Map((VnodeId(name), tokens[name]) for name in _names("v", bounds.vnodes)),
+        default_policy=Policy(
+            retention=RetentionPolicy(max_bytes=None if limit is None else ByteSize(limit))
+        ),
+        segment_max_bytes=bounds.segment_max_bytes,
+        patience=bounds.patience,
+        timeout=bounds.timeout,
+    )
+    frontends, coordinators = _names("f", bounds.frontends), _names("c", bounds.coordinators)
+    return Layout(settings, frontends, coordinators, (OldTopic(TOPIC, BITS),))
+
+
+def _names(letter: str, count: int) -> tuple[str, ...]:
+    return tuple(f"{letter}{number + 1}" for number in range(count))
+
+
+class Pattern(NamedTuple):
+    """Selects messages, as in `b3 -> b1`, `* -> b2: Replicate` or `c1 -> *`."""
+
+    sender: str
+    to: str
+    kind: str
+
+    def matches(self, sender: Address, to: Address, kind: str) -> bool:
+        """Whether a message of this kind on this link is selected."""
+        return self.sender in {"*", sender} and self.to in {"*", to} and self.kind in {"*", kind}
+
+
+def any_matches(patterns: Iterable[Pattern], sender: Address, to: Address, kind: str) -> bool:
+    """Whether one of the patterns selects a message."""
+    return any(each.matches(sender, to, kind) for each in patterns)
+
+
+class Reader:
+    """Reads the lines of one scope in order, and numbers each client's requests."""
+
+    def __init__(self, layout: Layout) -> None:
+        self.layout = layout
+        self.nodes = tuple(first_nodes(layout))
+        self.numbers: dict[Address, int] = {}
+
+    def action(self, line: str) -> Action:
+        """Return the action that a line describes."""
+        brokers = self.layout.brokers
+        match line.split():
+            case [client, "asks", frontend, "to", *words] if client not in self.nodes:
+                self.require(line, frontend, self.layout.frontends)
+                self.numbers[client] = self.numbers.get(client, 0) + 1
+                request = RequestId(client, self.numbers[client])
+                return Ask(request, frontend, _operation(line, words, request))
+            case [node, "ticks"]:
+                return Fire(self.require(line, node, self.nodes))
+            case [node, "ticks", "and", "suspects", *suspects] if suspects:
+                named = (Broker(self.require(line, each, brokers)) for each in suspects)
+                return Fire(self.require(line, node, self.nodes), frozenset(named))
+            case [node, "restarts"]:
+                return Restart(self.require(line, node, self.nodes))
+            case [broker, "loses", "its", "disk"]:
+                return LoseDisk(Broker(self.require(line, broker, brokers)))
+            case [broker, "finds", segment, "damaged"]:
+                broker = self.require(line, broker, brokers)
+                return DamageCopy(Broker(broker), segment_id(line, segment))
+            case _:
+                raise LineError(
+                    line,
+                    "is no action: write `p1 asks f1 to ...`, `c1 ticks`, `c1 ticks and suspects"
+                    " b1`, `f1 restarts`, `b1 loses its disk` or `b1 finds t/r0/s0 damaged`",
+                )
+
+    def pattern(self, text: str) -> Pattern:
+        """Return the pattern that a text describes."""
+        found = re.fullmatch(r"(\S+) -> ([^\s:]+)(?:: (\w+))?", text.strip())
+        if found is None:
+            raise LineError(text, "selects no messages: write `b1 -> b2` or `* -> b2: Replicate`")
+        sender, to = (self.require(text, name, ("*", *self.nodes)) for name in found.group(1, 2))
+        return Pattern(sender, to, self.require(text, found[3], sorted(KINDS)) if found[3] else "*")
+
+    @staticmethod
+    def require(line: str, name: str, known: Sequence[str]) -> str:
+        """Return a name of a line. Raises LineError unless it is one of `known`."""
+        if name not in known:
+            raise LineError(line, f"names {name}, where one of {', '.join(known)} belongs")
+        return name
+
+
+def _operation(line: str, words: list[str], request: RequestId) -> Operation:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+    match words:
+        case ["produce", *keys] if keys:
+            value = request_name(request).encode()
+            return Produce(TOPIC, tuple(Record(key.encode(), value) for key in keys))
+        case ["consume", name]:
+            return Consume(range_id(line, name), START, PAGE)
+        case ["consume", name, "from", cursor]:
+            return Consume(range_id(line, name), _cursor(line, cursor), PAGE)
+        case ["commit", cursor, "in", name]:
+            return Commit(GROUP, range_id(line, name), _cursor(line, cursor))
+        case ["get", "the", "position", "in", name]:
+            return GetCommitted(GROUP, range_id(line, name))
+        case ["roll", name]:
+            return Roll(range_id(line, name))
+        case ["split", name]:
+            return SplitRange(range_id(line, name))
+        case ["merge", one, "and", other]:
+            return MergeRanges(range_id(line, one), range_id(line, other))
+        case ["create", "t"]:
+            return CreateTopic(TOPIC, BITS)
+        case ["seal", "t"]:
+            return SealTopic(TOPIC)
+        case ["delete", "t"]:
+            return DeleteTopic(TOPIC)
+        case ["describe", "t"]:
+            return Describe(TOPIC)
+        case ["add", vnode]:
+            return AddVnode(VnodeId(vnode))
+        case _:
+            raise LineError(
+                line,
+                "has no operation: write `produce KEY...`, `consume t/r0 [from 0:1]`, `commit 0:1"
+                " in t/r0`, `get the position in t/r0`, `roll t/r0`, `split t/r0`, `merge t/r1 and"
+                " t/r2`, `create t`, `seal t`, `delete t`, `describe t` or `add v2`",
+            )
+
+
+def range_id(line: str, name: str) -> RangeId:
+    """Return the range that a word of a line names."""
+    (number,) = _numbers(line, name, "t/r0")
+    return RangeId(TOPIC, Seq(number))
+
+
+def segment_id(line: str, name: str) -> SegmentId:
+    """Return the segment that a word of a line names."""
+    of_range, of_segment = _numbers(line, name, "t/r0/s0")
+    return SegmentId(RangeId(TOPIC, Seq(of_range)), Seq(of_segment))
+
+
+def _cursor(line: str, word: str) -> Cursor:
+    source, offset = _numbers(line, word, "0:0")
+    return Cursor(source, Offset(offset))
+
+
+def _numbers(line: str, word: str, example: str) -> list[int]:
+    """Return the numbers in a word, which must be like `example` with any number for each 0."""
+    found = re.fullmatch(example.replace("0", "([0-9]{1,20})"), word)
+    if found is None:
+        raise LineError(line, f"has {word}, where a word such as {example} belongs")
+    return [int(each) for each in found.groups()]
+
+
+MOST_FIRST_STEPS = 10_000
+
+
+def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
+    """Play the lines that build a scope's initial state, up to their first breach.
+
+    A line may end in `; late: PATTERN, ...` and `; lost: PATTERN, ...`. The late messages are still
+    in flight when the search begins.
+    """
+    parsed = [_first_line(line, reader) for line in lines]
+    player = Player(reader.layout, roles)
+    with suppress(BreachError):
+        for line, (action, late, lost) in zip(lines, parsed, strict=True):
+            if not player.network.is_possible(action):
+                raise LineError(line, "cannot happen at that point")
+            waiting = list(player.do(action).sent)
+            while waiting and len(player.played) < MOST_FIRST_STEPS:
+                message_id, _ = waiting.pop(0)
+                if any_matches(lost, *message_id[:3]):
+                    player.do(Drop(message_id))
+                elif not any_matches(late, *message_id[:3]):
+                    waiting += player.do(Deliver(message_id)).sent
+            if waiting:
+                raise RuntimeError(f"after {line!r}, the nodes never stop sending messages")
+    return player
+
+
+def _first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
+    action, *clauses = line.split(";")
+    patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
+    for clause in clauses:
+        fate, _, texts = clause.strip().partition(": ")
+        patterns[reader.require(line, fate, list(patterns))] += map(
+            reader.pattern, texts.split(",")
+        )
+    return reader.action(action), patterns["late"], patterns["lost"]

@@ -1,0 +1,231 @@
+"""Builds the model of an exhaustive scope of the target."""
+
+from collections.abc import Hashable, Iterator, Sequence
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import (
+    Ask,
+    Fire,
+    LoseDisk,
+    Restart,
+)
+from malachi_model.checker.model.network.bounds import Bounds, LineError
+from malachi_model.checker.model.network.ghosts import (
+    CALLS,
+    FACTS,
+    SAFETY,
+    Calls,
+    Facts,
+    Invariants,
+    Judges,
+    ghosts_of,
+    title_of,
+)
+from malachi_model.checker.model.network.goals import goal_of
+from malachi_model.checker.model.network.links import (
+    Fault,
+    Link,
+    Offer,
+    Source,
+    Wiring,
+    arrivals,
+    link_name,
+    steps_of,
+    with_messages,
+)
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.scope_lines import (
+    KINDS,
+    Pattern,
+    Reader,
+    any_matches,
+    layout_of,
+    play_first,
+)
+from malachi_model.checker.model.network.scope_runs import model_of_run
+from malachi_model.checker.model.network.service_invariants import (
+    every_valid_request_succeeds,
+)
+from malachi_model.checker.search.model import Model, ProgressGoal
+from malachi_model.reference.target.messages import Request
+from malachi_model.reference.target.values import Address
+
+FAULTS = "faults"
+"""The variable with the faults that have happened."""
+
+
+def build_model(
+    name: str, bounds: Bounds, roles: Roles = Roles(), invariants: Invariants = SAFETY
+) -> Model:
+    """Return the model of a scope. Raises LineError for a line that is wrong."""
+    return TargetScope(bounds, roles, invariants).model(name)
+
+
+class TargetScope:
+    """A scope whose lines are read, and whose first run is played."""
+
+    def __init__(self, bounds: Bounds, roles: Roles, invariants: Invariants) -> None:
+        self.bounds = bounds
+        self.layout = layout_of(bounds)
+        self.reader = reader = Reader(self.layout)
+        self.first = play_first(bounds.first, reader, roles)
+        self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
+        self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
+        self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
+        self.judges = Judges(self.layout, invariants)
+        lost = tuple(map(reader.pattern, bounds.lost))
+        peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
+        first = tuple(each.action for each in self.first.played)
+        self.wiring = Wiring(
+            roles, self.judges, first, peers, lost, bounds.repeats, is_fair=bounds.must_succeed
+        )
+
+    def _read(self, lines: Sequence[str], kind: Any, word: str) -> list[Any]:  # noqa: ANN401 - a class, or a union
+        actions = [self.reader.action(line) for line in lines]
+        for line, action in zip(lines, actions, strict=True):
+            if not isinstance(action, kind):
+                raise LineError(line, f"is no {word}")
+        return actions
+
+    def model(self, name: str) -> Model:
+        """Return the model to search."""
+        if self.first.breaches:
+            labels = [wording.step_text(each) for each in self.first.played]
+            return model_of_run(name, Run(self.first, self.wiring.first), labels)
+        initial, nodes = self._initial(), self.first.network.nodes
+        steps = tuple(
+            step
+            for node, source in self._sources()
+            for step in steps_of(self.wiring, node, nodes[node], source)
+        )
+        rule_names = frozenset(step.rule_name for step in steps)
+        waiting = [call for call in self.first.truth.calls.values() if call.result is None]
+        return Model(
+            name,
+            initial,
+            steps,
+            laws=self.judges.laws(),
+            step_laws=self.judges.step_laws(rule_names & {"ask", "answer"}),
+            goals=tuple(
+                goal_of(goal, lines, self.reader, self.judges, initial)
+                for goal, lines in self.bounds.goals.items()
+            ),
+            bounds=_in_words(self.bounds),
+            expected_dead=frozenset() if self.requests or waiting else frozenset({"answer"}),
+            progress=self._service(),
+            fair=rule_names - {"fault"} if self.bounds.must_succeed else frozenset(),
+        )
+
+    def _initial(self) -> dict[str, Hashable]:
+        network, wiring = self.first.network, self.wiring
+        links: dict[str, Link] = {
+            link_name(sender, to): frozenset()
+            for sender, peers in wiring.peers.items()
+            for to in peers
+        }
+        links |= {link_name(*pair): frozenset() for pair in self._client_links()}
+        for (sender, to, kind, _), message in network.in_flight.items():
+            name = link_name(sender, to)
+            if name in links and not any_matches(wiring.lost, sender, to, kind):
+                links[name] = with_messages(links[name], [message], is_fair=wiring.is_fair)
+        initial: dict[str, Hashable] = {**network.nodes, **links}
+        initial |= {_ticks_name(tick.node): 0 for tick in self.ticks}
+        initial |= {FAULTS: frozenset()} if self.faults else {}
+        initial[FACTS], initial[CALLS] = ghosts_of(self.first.truth)
+        return initial
+
+    def _client_links(self) -> list[tuple[Address, Address]]:
+        """Return the links on which the first run has left a client's request."""
+        in_flight = self.first.network.in_flight
+        return sorted({each[:2] for each in in_flight if each.kind == Request.__name__})
+
+    def _sources(self) -> Iterator[tuple[Address, Source]]:
+        """Yield each node with each variable that offers it events."""
+        for client, frontend in dict.fromkeys(
+            (a.request.client, a.frontend) for a in self.requests
+        ):
+            own = [each for each in self.requests if each.request.client == client]
+            offers = partial(_next_request, own, frontend)
+            yield frontend, Source(f"{client} asks {frontend}", "ask", CALLS, offers)
+        pairs = [(sender, to) for sender, peers in self.wiring.peers.items() for to in peers]
+        for sender, to in (*self._client_links(), *pairs):
+            name = link_name(sender, to)
+            offers = partial(arrivals, sender, to, repeats=self.bounds.repeats)
+            yield to, Source(name, "deliver", name, offers)
+        for node in dict.fromkeys(tick.node for tick in self.ticks):
+            offers = partial(_next_tick, [tick for tick in self.ticks if tick.node == node])
+            yield node, Source(f"{node} ticks", "tick", _ticks_name(node), offers)
+        for node in dict.fromkeys(map(_victim, self.faults)):
+            yield node, Source(f"{node} fails", "fault", FAULTS, partial(self._next_faults, node))
+
+    def _next_faults(self, node: Address, past: frozenset[int]) -> Iterator[Offer]:
+        """Offer the faults of a node. `past` has the indices of those that have happened."""
+        if len(past) >= self.bounds.most_faults:
+            return
+        for index, fault in enumerate(self.faults):
+            if index not in past and _victim(fault) == node:
+                happened = past | {index}
+                actions = [*self.wiring.first, *(self.faults[each] for each in happened)]
+                yield Offer(fault, happened, sum(isinstance(each, LoseDisk) for each in actions))
+
+    def _service(self) -> tuple[ProgressGoal, ...]:
+        if not self.bounds.must_succeed:
+            return ()
+        title = title_of(every_valid_request_succeeds)
+        return (ProgressGoal(*title, "inevitable", (FACTS, CALLS), self._have_all_succeeded),)
+
+    def _have_all_succeeded(self, facts: Facts, calls: Calls) -> bool:
+        are_made = all(each.request in calls for each in self.requests)
+        return are_made and self.judges.unserved(facts, calls) is None
+
+
+def _peers(
+    layout: Layout, node: Address, nodes: Sequence[Address], lost: Sequence[Pattern]
+) -> tuple[Address, ...]:
+    """Return the nodes to which a node has a link. Only stores and vnodes are called by others."""
+    callers = {*layout.frontends, *layout.coordinators}
+    return tuple(
+        to
+        for to in nodes
+        if to != node
+        and not {node, to} <= callers
+        and not all(any_matches(lost, node, to, kind) for kind in KINDS)
+    )
+
+
+def _ticks_name(node: Address) -> str:
+    return f"{node}.ticks"
+
+
+def _victim(fault: Fault) -> Address:
+    return fault.node if isinstance(fault, Restart) else fault.broker
+
+
+def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterator[Offer]:
+    """Offer a client's next request, once it has the answer to the one before."""
+    for ask in own:
+        if ask.request not in calls:
+            yield from [Offer(ask, calls)] if ask.frontend == frontend else []
+            return
+        if calls[ask.request].result is None:
+            return
+
+
+def _next_tick(own: Sequence[Fire], count: int) -> Iterator[Offer]:
+    return (Offer(tick, count + 1) for tick in own[count : count + 1])
+
+
+def _in_words(bounds: Bounds) -> dict[str, str]:
+    """Describe each bound of a scope."""
+    faults = f"at most {bounds.most_faults} of: {', '.join(bounds.faults)}"
+    how_often = "any number of times" if bounds.repeats else "at most once"
+    never = f"; never: {', '.join(bounds.lost)}" if bounds.lost else ""
+    return {
+        "requests": ", ".join(bounds.requests) or "none",
+        "ticks": ", ".join(bounds.ticks) or "none",
+        "faults": faults if bounds.faults else "none",
+        "messages": f"each arrives {how_often}, in any order{never}",
+    }

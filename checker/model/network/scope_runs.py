@@ -1,0 +1,121 @@
+"""Turns a counterexample of a target scope into a run of actions, and a failed run into a model."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any
+
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import Action, Ask, Deliver
+from malachi_model.checker.model.network.ghosts import CALLS, FACTS, title_of
+from malachi_model.checker.model.network.links import Arrival, Happening, NodeRule, Wiring
+from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.statements import INVARIANTS
+from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.search.model import Law, Model, Outcome, Parts, Step
+from malachi_model.checker.search.report import Trace
+from malachi_model.reference.target.store import Store
+from malachi_model.spec.vocabulary import SegmentId
+
+PLAYED = "steps played"
+"""The only variable of a model that has one run."""
+
+
+class FailedRunRule:
+    """The rule of a model whose only run is one that has already broken an invariant."""
+
+    def __init__(self, run: Run, labels: list[str]) -> None:
+        self.run = run
+        self.labels = labels
+
+    def __call__(self, count: int) -> list[Outcome]:
+        """Return the run's next step, if there is one."""
+        return [Outcome(label, (count + 1,)) for label in self.labels[count : count + 1]]
+
+    def is_going_on(self, count: int) -> bool:
+        """Whether the run has not come to its breach yet."""
+        return count < len(self.labels)
+
+
+def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
+    """Return a failed run as a model, so that it is reported like any other counterexample."""
+    rule = FailedRunRule(run, labels)
+    broken = dict.fromkeys(breach.invariant for breach in run.player.breaches)
+    laws = tuple(Law(*title_of(INVARIANTS[each]), (PLAYED,), rule.is_going_on) for each in broken)
+    return Model(name, {PLAYED: 0}, (Step("play", "play", (PLAYED,), (PLAYED,), rule),), laws)
+
+
+def run_of(model: Model, trace: Trace) -> Run:
+    """Play a scope's first run and then a counterexample, under the judge of the random runs."""
+    rule = model.steps[0].rule
+    if isinstance(rule, FailedRunRule):
+        return rule.run
+    wiring = _wiring_of(model)
+    player = Player(wiring.judges.layout, wiring.roles)
+    with suppress(BreachError):
+        for action in wiring.first:
+            player.do(action)
+        for happening in _happenings(model, trace):
+            if isinstance(happening, Ask):
+                player.do(Deliver(player.do(happening).sent[0].id))
+            else:
+                player.do(_action_for(happening, player))
+    return Run(player, tuple(each.action for each in player.played))
+
+
+def _wiring_of(model: Model) -> Wiring:
+    rule = model.steps[0].rule
+    assert isinstance(rule, NodeRule)
+    return rule.wiring
+
+
+def _happenings(model: Model, trace: Trace) -> Iterator[Happening]:
+    steps, before = {step.name: step for step in model.steps}, trace.initial
+    for move in trace.moves:
+        step = steps[move.step]
+        assert isinstance(step.rule, NodeRule)
+        values: list[Any] = [before[name] for name in step.reads]
+        wanted = Outcome(move.label, tuple(move.parts[name] for name in step.writes))
+        yield step.rule.taken(*values[:2])[step.rule(*values).index(wanted)].offer.happening
+        before = move.parts
+
+
+def _action_for(happening: Happening, player: Player) -> Action:
+    if not isinstance(happening, Arrival):
+        return happening
+    sender, to, message, is_repeated = happening
+    in_flight = player.network.in_flight
+    found = (each for each in in_flight if each[:2] == (sender, to) and in_flight[each] == message)
+    return Deliver(next(found), is_repeated)
+
+
+def harm_of(model: Model, trace: Trace) -> str:
+    """Say in words what breaks the invariant at the end of a counterexample."""
+    rule = model.steps[0].rule
+    if isinstance(rule, FailedRunRule):
+        return dict(rule.run.player.breaches)[trace.law.name]
+    judges = _wiring_of(model).judges
+    states: list[Mapping[str, Any]] = [trace.initial, *(move.parts for move in trace.moves)]
+    before, last = states[-2:] if trace.moves else states * 2
+    harms = {**judges.in_state(last), **judges.in_step(None, before, last)}
+    return harms.get(trace.law.name) or str(judges.unserved(last[FACTS], last[CALLS]))
+
+
+def format_state(state: Mapping[str, Any]) -> Parts:
+    """Return what a reader follows in a state: the copies, the listing and the messages."""
+    if PLAYED in state:
+        return {}
+    shown: dict[str, Any] = {}
+    for name, value in state.items():
+        if isinstance(value, Store):
+            shown[name] = "; ".join(_copy_text(value, key) for key in sorted(value.copies)) or None
+        elif " -> " in name:
+            shown[name] = frozenset(wording.message_text(message) for message, _ in value)
+    for name, history in sorted(state[FACTS].listings.items()):
+        shown[f"the listing of {name}"] = wording.topic_text(history[-1].topic)
+    return shown
+
+
+def _copy_text(store: Store, segment_id: SegmentId) -> str:
+    copy = store.copies[segment_id]
+    return f"{segment_name(segment_id)} {copy.status.value} at {copy.span.end}"

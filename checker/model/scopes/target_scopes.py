@@ -1,0 +1,49 @@
+"""The scopes of the target protocol: the entries of `scopes.toml` that have a table `network`."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.model.network.bounds import Bounds, LineError
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes_file import error_at, network_table
+from malachi_model.checker.search.model import Model, Parts
+
+
+def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
+    """Return the scope of one of the entries. Its lines are read only when its model is built."""
+    bounds = bounds_of(name, entries)
+    return Scope(
+        name,
+        entries[name]["sentence"],
+        partial(target_model, name, bounds),
+        show=_format_state,
+        is_target=True,
+        first=bounds.first,
+    )
+
+
+def bounds_of(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Bounds:
+    """Return the bounds in an entry's table `network`, with those of the entry that it is like."""
+    table = network_table(name, entries)
+    settings: dict[str, Any] = {
+        key: tuple(value) if isinstance(value, list) else value for key, value in table.items()
+    }
+    settings["goals"] = {goal: tuple(lines) for goal, lines in table.get("goals", {}).items()}
+    return Bounds(**settings)
+
+
+def target_model(name: str, bounds: Bounds) -> Model:
+    """Return the model of a scope, with the roles of the reference."""
+    from malachi_model.checker.model.network.scope_model import build_model  # noqa: PLC0415 - a list of scopes does not wait for it
+
+    try:
+        return build_model(name, bounds)
+    except LineError as error:
+        raise error_at(name, error.line, str(error)) from None
+
+
+def _format_state(state: Parts) -> Parts:
+    from malachi_model.checker.model.network.scope_runs import format_state  # noqa: PLC0415 - as above
+
+    return format_state(state)
