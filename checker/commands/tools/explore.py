@@ -29,7 +29,8 @@ from malachi_model.checker.support.output import flush_stdout, progress_line, sa
 from malachi_model.checker.tools.explorer import links, subjects
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.links import version
-from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, handle_request
+from malachi_model.checker.tools.explorer.screen_types import ScreenRequest
+from malachi_model.checker.tools.explorer.screens import OF_A_LOG, handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import catalog
 from malachi_model.checker.tools.explorer.terminal import Terminal, menu_lines

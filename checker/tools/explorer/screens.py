@@ -4,7 +4,7 @@ import json
 import re
 from base64 import b64decode
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
@@ -20,15 +20,21 @@ from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import links, open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
-from malachi_model.checker.tools.explorer.costs import user_impact
 from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
-from malachi_model.checker.tools.explorer.lessons import LessonAnswer, lessons
+from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.links import version
-from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, violations_of_run
+from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
 from malachi_model.checker.tools.explorer.picture import Box, draw_clusters, mark_changes
+from malachi_model.checker.tools.explorer.screen_types import (
+    Guide,
+    Panel,
+    Screen,
+    ScreenRequest,
+    ShownViolation,
+    clause_violation,
+)
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
-from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words
 
 OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
@@ -36,101 +42,6 @@ OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.M
 
 That is a log's header or an event, outside any comment or `key =` line of a case file.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class ScreenRequest:
-    """A request to the explorer: a link, and an action to perform at its position."""
-
-    link: str
-    at: int | None = None
-    """The number of steps after which the state is to be shown."""
-    take: tuple[str, ...] = ()
-    beside: str | None = None
-    swap: bool = False
-    search: float = 0
-    """The time limit, in seconds, for a search for a violation from the current state."""
-    save: bool = False
-    draw: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class ShownViolation:
-    """A broken invariant, or something that an implementation was not allowed to do."""
-
-    step: int
-    sentence: str
-    clause: str
-    rule: str
-    """The sentence of the clause that is violated."""
-    chapter: str
-    cost: str
-    verb: str = "breaks"
-    contradicts: tuple[tuple[int, str], ...] = ()
-    """The steps that the violating step contradicts, as pairs of number and label."""
-
-
-@dataclass(frozen=True, slots=True)
-class Panel:
-    """One panel of a screen: the state and the verdict under one set of rules."""
-
-    rules: str
-    picture: list[Box]
-    verdict: str
-    violations: list[ShownViolation]
-    notes: list[str]
-    values: dict[str, str]
-    laws: list[str]
-
-
-@dataclass(frozen=True, slots=True)
-class Guide:
-    """The text of a lesson at the current position."""
-
-    question: str
-    text: str
-    progress: str = ""
-    back: int | None = None
-    """The step to go back to, if the user has left the lesson's run."""
-    answers: list[LessonAnswer] = field(default_factory=list)
-    beside: str = ""
-    what_if: str = ""
-    following: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Screen:
-    """Everything that the explorer displays at one position of a run."""
-
-    link: str
-    title: str
-    about: str
-    scope: str
-    notices: list[str]
-    at: int
-    labels: list[str]
-    """The labels of the initial state and of every step, including those after the current one."""
-    breaking: list[int]
-    noted: list[int]
-    """The numbers of the steps whose outcome differs from what the case file expects."""
-    flags: dict[int, str]
-    """Remarks on other notable steps, by step number, for the list of steps."""
-    sides: list[Panel]
-    choices: list[Choice]
-    ahead: str
-    """The id of the choice that continues the current run or lesson."""
-    beside: str
-    switches: list[subjects.MenuEntry]
-    guide: Guide | None
-    left: tuple[str, str] | None = None
-    """The link and description of the previous run, if the user has just taken another step."""
-    searched: ViolationSearch | None = None
-    saved: str = ""
-    is_log: bool = False
-    messages: list[str] = field(default_factory=list)
-    """The messages of the current step, and the mark of a hole that opens in it."""
-    diagram: str = ""
-    """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
 
 
 def handle_request(request: ScreenRequest) -> Screen:
@@ -261,16 +172,6 @@ def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
         switches=[],
         guide=None,
         is_log=True,
-    )
-
-
-def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") -> ShownViolation:
-    """Return a violation of a clause, with the clause's text and the impact on users."""
-    clause = next((each for each in clauses() if each.id == name), None)
-    if clause is None:
-        return ShownViolation(step, sentence, name, "", "", "", verb)
-    return ShownViolation(
-        step, sentence, name, clause.sentence, clause.chapter, user_impact(clause), verb
     )
 
 

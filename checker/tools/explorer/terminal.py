@@ -14,7 +14,7 @@ from malachi_model.checker.tools.explorer import screens
 from malachi_model.checker.tools.explorer.links import ExplorerError
 from malachi_model.checker.tools.explorer.open_run import SECONDS
 from malachi_model.checker.tools.explorer.picture import Box
-from malachi_model.checker.tools.explorer.screens import Guide, Panel, Screen, ScreenRequest
+from malachi_model.checker.tools.explorer.screen_types import Guide, Panel, Screen, ScreenRequest
 from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
