@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.options import int_option, repair_options
+from malachi_model.checker.commands.options import int_option, protocol_options
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
@@ -65,7 +65,7 @@ PORT = 8737
     is_flag=True,
     help="List the lessons, scopes, findings, defects and assumptions.",
 )
-@repair_options
+@protocol_options
 def explore(
     what: tuple[str, ...],
     beside: str | None,
@@ -76,23 +76,29 @@ def explore(
     terminal: bool,
     no_open: bool,
     is_listed: bool,
+    is_target: bool,
 ) -> Exit:
     """Step through the protocol in a browser: choose each step, see the cluster, and go back.
 
     WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a finding (F6), an assumption (A1),
     a case, a recording, event logs, or a link from the explorer. The page is served on 127.0.0.1
     until Ctrl-C.
+
+    With --protocol target and no WHAT, you choose each delivery, timer, fault and request in a
+    cluster of the target protocol. Its defects (T01) and cases open without that option.
     """
     if is_listed:
         say("\n".join(menu_lines(catalog())))
         return Exit.OK
-    if not (what or terminal or beside or mapping or repairs):
+    if not (what or terminal or beside or mapping or repairs or is_target):
         return serve_explorer("", port, is_opened=not no_open)
     try:
         if mapping or len(what) > 1:
             link = link_to_log([Path(each) for each in what], mapping)
         else:
-            link = link_to("".join(what) or (OPEN if repairs else next(iter(lessons()))))
+            first = subjects.TARGET if is_target else OPEN if repairs else next(iter(lessons()))
+            link = link_to("".join(what) or first)
+        refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
         link = with_repairs(link, repairs) if repairs else link
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
@@ -105,6 +111,17 @@ def explore(
     with suppress(KeyboardInterrupt):
         Terminal(screen).run(sys.stdin or ())
     return Exit.OK
+
+
+def refuse_other_protocol(link: links.Link, *, is_target: bool, has_repairs: bool) -> None:
+    """Raise CommandError if the options choose another protocol than that of the link."""
+    if not (is_target or has_repairs):
+        return
+    is_of_target = not link.log and subjects.is_of_target(link.open, link.case)
+    if is_target and not is_of_target:
+        raise CommandError("this is no run of the target protocol: leave out --protocol target")
+    if has_repairs and is_of_target:
+        raise CommandError("the target protocol has no repairs: leave out that option")
 
 
 def link_to(what: str) -> links.Link:

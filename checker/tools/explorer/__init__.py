@@ -7,6 +7,8 @@ display for the resulting state, which `snapshots` describes and `picture` draws
 The page in `web/` and the `terminal` only display screens. The page gets them from the `server`, or
 on the site from the same code running in the browser (`bundle`).
 
+A run of the target protocol has its own steps (`target_walk`), picture and screens.
+
 An event log has no steps to choose. `log_excerpts` judges it once and draws a few events
 (`logged_state`), and the link holds these pictures (`excerpts`).
 """

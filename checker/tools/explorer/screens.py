@@ -48,6 +48,11 @@ def handle_request(request: ScreenRequest) -> Screen:
     """Perform a request and return the resulting screen. Raises ExplorerError."""
     link = links.parse_link(request.link)
     try:
+        if not link.log and subjects.is_of_target(link.open, link.case):
+            # The site compiles what it imports.
+            from malachi_model.checker.tools.explorer.target_screens import screen_of_target  # noqa: PLC0415
+
+            return screen_of_target(link, request)
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
     except (links.ExplorerError, MalformedError, ModelError) as error:
         if isinstance(error, ModelError) and (rule := as_rule_error(error)) is not None:

@@ -15,7 +15,13 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
-from malachi_model.checker.model.cases.case_types import CallCase, Case, ScopeCase, Setup
+from malachi_model.checker.model.cases.case_types import (
+    CallCase,
+    Case,
+    ScopeCase,
+    Setup,
+    TargetCase,
+)
 from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
@@ -42,6 +48,8 @@ For example, `F6-remedy` means the rules with the remedy of finding F6.
 """
 REPAIRED = "repaired"
 """The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
+TARGET = "target"
+"""The name of the cluster in which a user steps through the target protocol."""
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
 """The folder of stored counterexamples, which the site's explorer loads instead of searching."""
@@ -210,6 +218,19 @@ def catalog() -> Iterator[MenuEntry]:
     yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
     yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
 
+    from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
+
+    yield MenuEntry("Target protocol", TARGET, "Choose each delivery, timer, fault and request.")
+    yield from (MenuEntry("Target protocol", each.name, each.change) for each in TARGET_DEFECTS)
+
+
+@lru_cache(maxsize=16)
+def is_of_target(name: str, packed_case: str = "") -> bool:
+    """Return whether a link opens a run of the target protocol, which `target_walk` plays."""
+    if packed_case:
+        return isinstance(parse(unpack(packed_case)), TargetCase)
+    return re.fullmatch(rf"{TARGET}|T\d+", name, re.IGNORECASE) is not None
+
 
 @lru_cache(maxsize=16)
 def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
@@ -279,6 +300,7 @@ def case_subject(case: Case) -> ExplorerSubject:
     """Return the subject that replays a case. Raises ExplorerError if the case is too long."""
     name, about = case.heading.name, case.heading.about
     refuse_long_run(len(case.steps))
+    assert not isinstance(case, TargetCase), "`target_walk` plays it"
     if isinstance(case, CallCase):
         subject = ExplorerSubject(name, about, "", case.plane.mode, case, failure=failure_in(case))
         return replace(subject, recorded=(NEXT,) * len(case.steps))

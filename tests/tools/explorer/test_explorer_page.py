@@ -234,3 +234,18 @@ def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     assert "<i>b</i> closes t.0.0 at 3" in text(page, "#now")
     assert link.log in page.url
     assert not page.is_visible("#save")
+
+
+@pytest.mark.slow
+def test_a_reader_steps_through_the_target_protocol(page, server):
+    page.goto(f"{server.address}#target")
+    page.click("#choices >> text=produce 1 record")
+    page.click("#choices >> text=all messages arrive, until")
+    page.click("#choices >> text=b3 loses its disk")
+
+    assert "stored at offset 0 of t/r0" in text(page, "#sides")
+    assert "b3#1" in text(page, ".fact.changed")
+    page.click("#draw")
+    page.wait_for_selector("#diagram img")
+    page.set_viewport_size({"width": 390, "height": 800})
+    assert page.evaluate("document.documentElement.scrollWidth") <= 390

@@ -9,6 +9,7 @@ const GROUPS = {
   Findings: "runs in which the documented protocol breaks a promise",
   Defects: "faults that are built in on purpose",
   Assumptions: "what breaks when a disk, a network or a person fails",
+  "Target protocol": "four roles that exchange messages, and their seeded defects",
 };
 const HINTS = {
   view: "This frontend's copy of the control plane",

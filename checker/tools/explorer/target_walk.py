@@ -1,0 +1,280 @@
+"""A run of the target protocol in the explorer: what can happen next, and what has happened.
+
+Each request plays the link's steps again from the start, which takes milliseconds.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import combinations, count
+from typing import NamedTuple
+
+from malachi_model.checker.model.cases import target_cases
+from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
+from malachi_model.checker.model.cases.case_types import Heading, TargetCase
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.network import actions, wording
+from malachi_model.checker.model.network.codecs import Step
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.stage import TOPIC, small_layout
+from malachi_model.checker.model.network.truth import request_name
+from malachi_model.checker.report.target_defects import play_defect
+from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.tools.explorer.links import ExplorerError, checksum, unpack
+from malachi_model.checker.tools.explorer.stages import FAULTS, Choice
+from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, refuse_long_run
+from malachi_model.reference.keyspace import are_buddies
+from malachi_model.reference.target import messages
+from malachi_model.reference.target.values import RequestId
+from malachi_model.spec import commands
+from malachi_model.spec.vocabulary import (
+    START,
+    Cursor,
+    Group,
+    Page,
+    RangeId,
+    Record,
+    TopicName,
+)
+
+RECORDED, SETTLE = "next", "all"
+"""The ids of the next step of a stored run, and of the choice that delivers all messages."""
+MESSAGES, TIMERS = "Messages in flight", "Timers"
+KEYS = (b"a", b"b")
+GROUP = Group("g")
+
+
+@dataclass(frozen=True, slots=True)
+class TargetSubject:
+    """What is open: a cluster, the defect of its roles, and any stored run."""
+
+    title: str
+    about: str
+    layout: Layout
+    rule: str = SPECIFIED
+    recorded: tuple[Step, ...] = ()
+
+
+@lru_cache(maxsize=16)
+def open_target(name: str, packed_case: str) -> TargetSubject:
+    """Return a case of the target, the run of a defect, or the cluster that is called `target`."""
+    if packed_case:
+        case = parse(unpack(packed_case))
+        assert isinstance(case, TargetCase)
+        refuse_long_run(len(case.steps))
+        script, heading = target_cases.script_of(case), case.heading
+        rule = case.defect or SPECIFIED
+        return TargetSubject(heading.name, heading.about, script.layout, rule, script.steps)
+    if name.lower() == TARGET:
+        layout = small_layout(brokers=4)
+        return TargetSubject("The target protocol", wording.layout_text(layout), layout)
+    defect = target_defect_named(name)
+    if defect is None:
+        names = [each.name for each in TARGET_DEFECTS]
+        raise ExplorerError(unknown("defect", name, names, "malachi-model explore --list"))
+    title, about = f"{defect.name} {defect.title}", defect.shown_in.arrange.__doc__ or ""
+    script_of_run = play_defect(defect, is_shrunk=True).run.script
+    return TargetSubject(title, about, defect.shown_in.layout, defect.name, script_of_run)
+
+
+def roles_named(rule: str) -> tuple[Roles, str]:
+    """Return the true roles or those with a defect, and their label. Raises ExplorerError."""
+    if rule == SPECIFIED:
+        return Roles(), "As specified"
+    defect = target_defect_named(rule)
+    if defect is None:
+        names = [SPECIFIED, *(each.name for each in TARGET_DEFECTS)]
+        listing = "malachi-model defects --protocol target"
+        raise ExplorerError(unknown("rule for the target called", rule, names, listing))
+    return defect.roles, f"{defect.name}: {defect.change}"
+
+
+class Offer(NamedTuple):
+    """A step that the user can take, under its heading."""
+
+    group: str
+    step: Step
+
+
+class TargetWalk:
+    """Takes the steps of one run, under one set of roles."""
+
+    def __init__(self, subject: TargetSubject, rule: str) -> None:
+        self.subject = subject
+        self.rule = rule
+        roles, self.rule_in_words = roles_named(rule)
+        self.player = Player(subject.layout, roles)
+        self.tokens: list[str] = []
+        self.steps: list[Step] = []
+        self.labels = ["The start"]
+
+    def again(self, steps: int, rule: str | None = None) -> "TargetWalk":
+        """Return the first steps of this run, as far as they can happen under the rule."""
+        walk = TargetWalk(self.subject, rule or self.rule)
+        for token, step in zip(self.tokens[:steps], self.steps, strict=False):
+            if walk.player.breaches or target_cases.why_impossible(walk.player, step):
+                break
+            walk.play(token, step)
+        return walk
+
+    def play(self, token: str, step: Step) -> None:
+        """Take a step. Raises StepError if it cannot happen, and ModelError if a role raises."""
+        refuse_long_run(len(self.steps) + 1)
+        label = self.label_of(step)
+        try:
+            list(target_cases.play_steps(self.player, [step], self.subject.title))
+        except StepError as error:
+            reason = str(error).partition(": ")[2]
+            raise StepError(len(self.steps) + 1, reason) from None
+        self.tokens.append(token)
+        self.steps.append(step)
+        self.labels.append(label)
+
+    def take(self, token: str) -> None:
+        """Take the choice with this id. Raises ExplorerError if it is not offered."""
+        if token == SETTLE:
+            while self.player.network.in_flight and not self.player.breaches:
+                oldest = actions.Deliver(next(iter(self.player.network.in_flight)))
+                self.play(token_of(oldest), oldest)
+            return
+        step = self._recorded_step() if token == RECORDED else None
+        step = step or next((it.step for it in self._offers() if token_of(it.step) == token), None)
+        if step is None:
+            raise ExplorerError(f"step {len(self.steps) + 1} of this link cannot happen")
+        self.play(token, step)
+
+    def take_stored_run(self) -> None:
+        """Take the steps of the stored run, up to its first breach."""
+        while self._recorded_step() is not None:
+            self.take(RECORDED)
+
+    def label_of(self, step: Step) -> str:
+        """Return a step that is about to happen in one line."""
+        is_message = isinstance(step, actions.Deliver | actions.Drop)
+        message = self.player.network.in_flight.get(step.id) if is_message else None
+        return wording.line_text(step, message)
+
+    def choices(self) -> list[Choice]:
+        """Return what can happen next. After a breach, that is nothing."""
+        found = []
+        stored = self._recorded_step()
+        if stored is not None and target_cases.why_impossible(self.player, stored) is None:
+            found.append(Choice(RECORDED, self.label_of(stored), "The stored run"))
+        if self.player.network.in_flight and not self.player.breaches:
+            found.append(Choice(SETTLE, "all messages arrive, until none is left", MESSAGES))
+        offers = self._offers()
+        return found + [
+            Choice(token_of(step), self.label_of(step), group) for group, step in offers
+        ]
+
+    def as_case(self) -> str:
+        """Return the run as the text of a case file."""
+        if not self.steps:
+            raise ExplorerError("a case needs at least one step: take one first")
+        defect = None if self.rule == SPECIFIED else self.rule
+        run = Run(self.player, tuple(self.steps))
+        return case_to_toml(target_cases.case_of_run(run, Heading("explored"), defect))
+
+    def _recorded_step(self) -> Step | None:
+        """Return the next step of the stored run, unless the user has left that."""
+        is_followed = set(self.tokens) <= {RECORDED} and not self.player.breaches
+        left = self.subject.recorded[len(self.tokens) :]
+        return left[0] if is_followed and left else None
+
+    def _offers(self) -> Iterator[Offer]:
+        player = self.player
+        if player.breaches:
+            return
+        yield from (Offer(MESSAGES, actions.Deliver(each)) for each in player.network.in_flight)
+        request = _next_request(player)
+        for frontend in player.network.layout.frontends:
+            for operation in _operations(player, request):
+                yield Offer(f"Requests at {frontend}", actions.Ask(request, frontend, operation))
+        yield from (Offer(TIMERS, step) for step in _timers(player))
+        yield from (Offer(FAULTS, step) for step in _faults(player))
+
+
+def token_of(step: Step) -> str:
+    """Return the id of a step in a link."""
+    if isinstance(step, actions.Fire):
+        # A set is printed in any order.
+        return f"fire~{checksum(repr((step.node, sorted(step.suspects))))}"
+    return f"{type(step).__name__.lower()}~{checksum(repr(step))}"
+
+
+def _next_request(player: Player) -> RequestId:
+    """Return the next request of the first client that does not wait for an answer."""
+    waiting = {each.client for each, call in player.truth.calls.items() if call.result is None}
+    clients = (f"p{number}" for number in count(1))
+    taken = waiting | set(player.network.nodes)
+    return player.next_request(next(each for each in clients if each not in taken))
+
+
+def _topics(player: Player) -> Sequence[TopicName]:
+    return sorted(player.truth.listings) or [TOPIC]
+
+
+def _operations(player: Player, request: RequestId) -> Iterator[messages.Operation]:
+    truth = player.truth
+    for name in _topics(player):
+        topic = truth.topic(name)
+        active = [each for each in sorted(topic.logs) if topic.is_active(each)]
+        for key in KEYS if len(active) > 1 else KEYS[:1]:
+            yield messages.Produce(name, (Record(key, request_name(request).encode()),))
+        for range_id in active:
+            yield from _reads(player, range_id)
+            yield from (messages.Roll(range_id), commands.SplitRange(range_id))
+        for first, second in combinations(active, 2):
+            if are_buddies(topic.metadata.ranges[first], topic.metadata.ranges[second]):
+                yield commands.MergeRanges(first, second)
+        yield commands.DeleteTopic(name) if topic.exists else commands.CreateTopic(name, 4)
+    yield from (messages.AddVnode(it) for it in sorted(set(truth.settings.tokens) - truth.joined))
+
+
+def _reads(player: Player, range_id: RangeId) -> Iterator[messages.Operation]:
+    """Yield a consume from the start, and what a consumer can do with the last cursor it got."""
+    yield messages.Consume(range_id, START, 10)
+    cursors = [
+        call.result.cursor
+        for call in player.truth.calls.values()
+        if isinstance(call.operation, messages.Consume) and call.operation.range_id == range_id
+        if isinstance(call.result, Page) and isinstance(call.result.cursor, Cursor)
+    ]
+    for cursor in cursors[-1:]:
+        yield messages.Consume(range_id, cursor, 10)
+        yield messages.Commit(GROUP, range_id, cursor)
+        yield messages.GetCommitted(GROUP, range_id)
+
+
+def _timers(player: Player) -> Iterator[Step]:
+    network, layout = player.network, player.network.layout
+    dead = frozenset(each for each in layout.brokers if each in network.stopped)
+    for node in (*layout.frontends, *layout.coordinators, *sorted(player.truth.joined)):
+        if node not in network.stopped:
+            yield actions.Fire(node, dead)
+    yield actions.Elapse(100)
+    yield from map(actions.Restart, sorted(network.stopped))
+    yield Serve(0, tuple(_topics(player)))
+
+
+def _faults(player: Player) -> Iterator[Step]:
+    """Yield the faults of messages and nodes. Only a broker that a segment lists is a victim."""
+    network, layout = player.network, player.network.layout
+    for message_id in network.in_flight:
+        delivery = actions.Deliver(message_id)
+        yield from (actions.Drop(message_id), replace(delivery, is_repeated=True))
+    listed = sorted({disk.broker for it in player.truth.listed() for disk in it.replicas})
+    for node in (*layout.frontends, *layout.coordinators, *listed):
+        if node not in network.stopped:
+            yield actions.Stop(node)
+    for broker in listed:
+        yield actions.LoseDisk(broker)
+        if broker not in network.stopped:
+            for segment_id in sorted(network.store_of(broker).copies):
+                yield actions.DamageCopy(broker, segment_id)
+            for node in layout.coordinators:
+                if node not in network.stopped:
+                    yield actions.Fire(node, frozenset({broker}))

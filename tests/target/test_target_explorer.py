@@ -1,0 +1,120 @@
+"""The explorer on the target protocol, as the page and the terminal use it."""
+
+import io
+import json
+from random import Random
+from xml.etree.ElementTree import fromstring
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.cases.call_cases import run_case
+from malachi_model.checker.model.cases.case_files import parse
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explorer.links import ExplorerError
+from malachi_model.checker.tools.explorer.screen_types import ScreenRequest
+from malachi_model.checker.tools.explorer.screens import answer, handle_request, link_with_file
+from malachi_model.checker.tools.explorer.terminal import box_lines
+
+
+def ask(link, **request):
+    return handle_request(ScreenRequest(link, **request))
+
+
+def choose(screen, *words):
+    """Take, for each of the words, the first choice that has it."""
+    for each in words:
+        token = next(choice.token for choice in screen.choices if each in choice.label)
+        screen = ask(screen.link, take=(token,))
+    return screen
+
+
+def picture(screen, side=0):
+    return "\n".join(box_lines(screen.sides[side].picture))
+
+
+def test_a_record_outlives_the_disk_of_its_primary():
+    screen = choose(ask("target"), "produce", "all messages", "b3 loses its disk")
+    screen = choose(screen, "consume", "all messages")
+
+    assert "=> the records at 0, cursor 0.1" in picture(screen)
+    assert screen.sides[0].verdict == "No invariant is broken"
+
+
+def test_going_back_keeps_the_run_until_another_step_is_taken():
+    done = choose(ask("target"), "produce", "all messages")
+
+    back = ask(done.link, at=2)
+    forward = ask(back.link, take=(back.ahead,))
+    branched = choose(back, "(lost)")
+
+    assert (forward.at, forward.labels, forward.left) == (3, done.labels, None)
+    assert branched.labels[-1] == "f1 -> v1: OpenSegment in t for p1.1 (lost)"
+    assert ask(branched.left[0]).labels == done.labels
+
+
+def test_a_defect_opens_at_its_breach_and_can_be_compared_with_the_true_roles():
+    screen = ask("T05", beside="specified", draw=True)
+
+    assert screen.breaking == [screen.at]
+    assert screen.choices == []
+    assert screen.sides[0].violations[0].clause == "TGT-8"
+    assert screen.sides[1].notes == [f"Under these rules, step {screen.at} cannot happen."]
+    assert "Append p1.1" in "".join(fromstring(screen.diagram).itertext())  # noqa: S314
+
+    swapped = ask(screen.link, swap=True)
+
+    assert (swapped.at, swapped.beside, swapped.breaking) == (screen.at - 1, "T05", [])
+
+
+def test_a_saved_run_with_a_defect_opens_again_as_a_file():
+    saved = ask("T05", save=True)
+
+    opened = ask(str(link_with_file("explored.toml", saved.saved)))
+
+    assert (opened.labels, opened.breaking) == (saved.labels, saved.breaking)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_any_choices_lead_to_a_link_and_a_case_that_play_again(seed):
+    dice, screen = Random(seed), ask("target")
+    for _ in range(12):
+        assert len({each.token for each in screen.choices}) == len(screen.choices)
+        group = dice.choice(sorted({each.group for each in screen.choices}))
+        choices = [each for each in screen.choices if each.group == group]
+        screen = ask(screen.link, take=(dice.choice(choices).token,))
+
+    again = json.loads(answer(json.dumps({"link": screen.link, "save": True})))["screen"]
+    played = run_case(parse(again["saved"]))
+
+    assert [each.said for each in played.taken] == again["labels"][1:] == screen.labels[1:]
+    assert played.broken == ()
+
+
+@pytest.mark.parametrize(
+    ("link", "more", "said"),
+    [
+        ("open=target&steps=deliver~00000000", {}, "step 1 of this link cannot happen"),
+        ("target", {"beside": "D02"}, "there is no rule for the target called 'D02'"),
+        ("target", {"search": 5}, "check --protocol target"),
+        ("target", {"save": True}, "at least one step"),
+        ("T999", {}, "there is no defect 'T999'"),
+    ],
+)
+def test_what_cannot_be_done_is_refused(link, more, said):
+    with pytest.raises(ExplorerError, match=said):
+        ask(link, **more)
+
+
+def test_the_terminal_takes_steps_by_number(monkeypatch, capsys):
+    monkeypatch.setattr("sys.stdin", io.StringIO("1\n1\nq\n"))
+
+    assert run(["explore", "--protocol", "target", "--terminal"]) == Exit.OK
+    assert "=> stored at offset 0 of t/r0" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("line", ["roll --protocol target", "T05 --repaired"])
+def test_an_option_for_another_protocol_gets_one_line(line, capsys):
+    assert run(["explore", "--terminal", *line.split()]) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1
