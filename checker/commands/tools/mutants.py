@@ -145,7 +145,7 @@ def print_score(result: mutation_run.MutantScore) -> None:
     """Print the surviving mutants, a row for each module, the totals, and any problems."""
     reasons = result.survivor_reasons()
     for mutant in result.with_verdict("survived"):
-        say(f"{mutant.name}  reference/{mutant.page.name}.py:{mutant.line}")
+        say(f"{mutant.name}  {mutant.page.file}:{mutant.line}")
         say(f"  {mutant.change}")
         say(f"  {reasons.get(mutant.name, 'SURVIVES, and is not listed')}")
     say(f"{'module':<14}{'killed':>8}{'survived':>10}{'raised':>8}{'share':>8}")

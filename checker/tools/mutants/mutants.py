@@ -1,8 +1,8 @@
 """Generates all mutants of the reference, by applying each mutation operator wherever it fits.
 
 A mutant's name consists of its module, function, operator and index among that operator's mutants
-in that function: `rolling:record_seal:off_by_one:1`. The name is stable as long as the function is
-unchanged.
+in that function: `rolling:record_seal:off_by_one:1`, or `target.store:fence:guard_dropped:1`. The
+name is stable as long as the function is unchanged.
 """
 
 import ast
@@ -195,8 +195,7 @@ def well_typed_names(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
             )
         owners: dict[str, dict[int, str]] = {}
         for page, some in by_page.items():
-            copy = copied / "reference" / page.path.name
-            owners[f"reference/{page.path.name}"] = _write_with_mutants(copy, page, some)
+            owners[page.file] = _write_with_mutants(copied / page.file, page, some)
         wrong = _ill_typed_names(copied, root / "pyproject.toml", owners)
     return frozenset(mutant.name for mutant in mutants) - wrong
 

@@ -443,7 +443,8 @@ def is_importable(mutant: Mutant) -> bool:
 
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
     """Return whether the mutant matches one of the names or prefixes. No names select all."""
-    return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
+    starts = tuple(f"{name}{mark}" for name in names for mark in ":.")
+    return not names or f"{mutant.name}:".startswith(starts)
 
 
 def relevant_test_files(root: Path) -> list[str]:

@@ -38,11 +38,16 @@ class Module:
 
     def __init__(self, name: str, path: Path) -> None:
         self.name = name
-        """The module's short name, such as `rolling`."""
+        """The module's name within the reference, such as `rolling` or `target.store`."""
         self.path = path
         self.source = path.read_text("utf-8-sig")
         assert self.source.isascii(), "columns count characters as well as bytes"
         self.tree = ast.parse(self.source)
+
+    @property
+    def file(self) -> str:
+        """The module's path in the project, such as `reference/target/store.py`."""
+        return f"reference/{self.name.replace('.', '/')}.py"
 
     @cached_property
     def _line_starts(self) -> list[int]:
@@ -109,9 +114,11 @@ def named_functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
 
 
 def modules_in(folder: Path) -> tuple[Module, ...]:
-    """Return the modules in the reference's folder, sorted by name."""
-    found = sorted(path for path in folder.glob("*.py") if path.stem != "__init__")
-    return tuple(Module(path.stem, path) for path in found)
+    """Return the modules in the reference's folder and in those below it, sorted by path."""
+    found = sorted(path for path in folder.rglob("*.py") if path.stem != "__init__")
+    return tuple(
+        Module(".".join(path.relative_to(folder).with_suffix("").parts), path) for path in found
+    )
 
 
 def executed_nodes(function: Function) -> Iterator[ast.AST]:

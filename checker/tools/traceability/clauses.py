@@ -239,7 +239,7 @@ def pytest_id(test: SourcePlace) -> str:
 def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
     """Return whether a mutant changes one of these functions, classes or modules."""
     words = mutant.name.split(":")[1].split(".")
-    page = f"reference/{mutant.page.name}.py"
+    page = mutant.page.file
     return any(
         place.file == page and (place.function in words or place.line == 1) for place in places
     )
