@@ -102,9 +102,8 @@ def _read_modules(folder: str) -> list[tuple[Path, str]]:
 @cache
 def _invariant_places() -> Mapping[str, SourcePlace]:
     """Map the name of each invariant in `spec.laws` to its source location."""
-    places = {
-        place for found in invariants_by_clause().values() for place in found if place.line > 1
-    }
+    cited = gather_citations(ROOT, python_files(ROOT, "spec/laws"))
+    places = {place for found in cited.values() for place in found if place.line > 1}
     return {each.function: each for each in sorted(places, key=lambda one: (one.file, one.line))}
 
 
@@ -116,8 +115,9 @@ def code_by_clause(root: Path = ROOT) -> Cited:
 
 
 def invariants_by_clause(root: Path = ROOT) -> Cited:
-    """Map each clause to the invariants that check it."""
-    return gather_citations(root, python_files(root, "spec/laws"))
+    """Map each clause to the invariants that check it, those of the target protocol included."""
+    of_target = sorted(root.glob("checker/model/network/*_invariants.py"))
+    return gather_citations(root, (*python_files(root, "spec/laws"), *of_target))
 
 
 def citing_tests_by_clause(root: Path = ROOT) -> Cited:
@@ -134,7 +134,7 @@ def is_implementer(place: SourcePlace) -> bool:
     Code that only checks, or that differs from the protocol on purpose, does not count.
     """
     folder, _, page = place.file.rpartition("/")
-    is_right = not folder.endswith("/defects") and not place.said.startswith(OVERLAY)
+    is_right = "defects" not in folder.split("/") and not place.said.startswith(OVERLAY)
     return is_right and page not in APART
 
 

@@ -119,7 +119,7 @@ def healing():
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
     with film.step("The next inventory shows a whole copy"):
         stage.release()
-    with film.step("Now c1 has it listed. b3 refuses the Remove, which is older than its copy"):
+    with film.step("Only now does c1 ask the vnode to list the new disk"):
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
     assert stage.segment().moves == 1
     return film.svg("Healing after a lost disk", WITHOUT_POLLS)

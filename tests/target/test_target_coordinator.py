@@ -282,3 +282,12 @@ def test_the_sweep_removes_what_has_expired_or_moved_away():
 def test_the_sweep_removes_nothing_for_lack_of_news(view):
     """[TGT-51]"""
     assert acts(informed(view, {B4: report()})) == []
+
+
+def test_a_late_inventory_of_a_lost_disk_removes_nothing_from_its_successor():
+    """[TGT-51]"""
+    healed = replace(sealed(12), replicas=(B1, B2, NEW_B3), moves=1)
+
+    sends = acts(informed(topic(healed), WHOLE))
+
+    assert not [each for each in sends if isinstance(each.message, Remove)]

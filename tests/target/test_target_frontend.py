@@ -218,6 +218,14 @@ def test_a_view_without_a_head_refuses_no_produce(view):
     assert working_on(BATCH).gets(View(P, view)) == opening()
 
 
+def test_a_batch_of_one_record_is_routed_by_its_key():
+    """[TGT-38]"""
+    node = Node(frontend.step, Frontend(SETTINGS))
+
+    assert node.gets(Request(P, Produce("t", (RECORD,)))) == opening()
+    assert node.gets(View(P, topic(HEAD))) == [Send("b1", Append(P, HEAD, (RECORD,)))]
+
+
 def test_a_produce_first_closes_the_head_of_an_ancestor():
     """[TGT-38]"""
     assert working_on(BATCH).gets(View(P, topic(HEAD, commands=SPLIT))) == FENCES

@@ -148,7 +148,7 @@ def print_score(result: mutation_run.MutantScore) -> None:
         say(f"{mutant.name}  {mutant.page.file}:{mutant.line}")
         say(f"  {mutant.change}")
         say(f"  {reasons.get(mutant.name, 'SURVIVES, and is not listed')}")
-    say(f"{'module':<14}{'killed':>8}{'survived':>10}{'raised':>8}{'share':>8}")
+    say(f"{'module':<20}{'killed':>8}{'survived':>10}{'raised':>8}{'share':>8}")
     for module in result.modules():
         say(table_row(module, result, module))
     say(table_row("all", result, None))
@@ -170,4 +170,4 @@ def table_row(title: str, result: mutation_run.MutantScore, module: str | None) 
     counts = [len(result.with_verdict(each, module)) for each in ("killed", "survived", "raised")]
     share = result.kill_rate(module)
     said = "-" if share is None else f"{share:.1%}"
-    return f"{title:<14}{counts[0]:>8,}{counts[1]:>10,}{counts[2]:>8,}{said:>8}"
+    return f"{title:<20}{counts[0]:>8,}{counts[1]:>10,}{counts[2]:>8,}{said:>8}"

@@ -37,6 +37,8 @@ ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */mechanisms/progress.py", "law"),
     ("spec/* reference/* */model/cluster/* */model/mechanisms/*", "code"),
     ("*/scopes/building.py */scopes/naming.py", "code"),
+    ("*/network/wording.py */network/codecs.py", None),
+    ("*/model/network/*", "law"),
     ("*/model/scopes/* */model/findings/* */model/invariants/* */model/promises/*", "law"),
 )
 """Path patterns that classify each source file, such as code, invariant or conformance suite.

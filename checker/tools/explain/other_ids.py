@@ -5,8 +5,9 @@ One id may be of several kinds: `read` is a scope, a call and a check of event l
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import cache
+from typing import get_args
 
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES
@@ -24,12 +25,17 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.network import wording
+<<<<<<< Updated upstream
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
+=======
+from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+>>>>>>> Stashed changes
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.report import glossary
-from malachi_model.checker.report.citations import CITED, first_paragraph, implementers
+from malachi_model.checker.report.citations import CITED, ID, first_paragraph, implementers
 from malachi_model.checker.report.explanations import remedy_facts
 from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, finding_lines
 from malachi_model.checker.report.modes import mode_in_words
@@ -39,7 +45,8 @@ from malachi_model.checker.report.target_runs import script_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_clause
 from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.spec.clauses import Clause, clauses, page, sentence_of
+from malachi_model.reference.target.messages import Message
+from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
 
 Facts = Iterator[tuple[str, str]]
@@ -108,7 +115,8 @@ def describe_clause(name: str) -> Facts:
     yield "why", clause.why
     yield from (("property", f"{each}: {properties()[each]}") for each in clause.properties)
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
-    yield "invariants", ", ".join(invariants_of_clause(name)) or "none; tests check this clause"
+    judges = target_invariants_of(name) if clause.chapter == TARGET else invariants_of_clause(name)
+    yield "invariants", ", ".join(judges) or "none; tests check this clause"
     yield "more", f"malachi-model spec {clause.chapter}"
 
 
@@ -355,6 +363,30 @@ def describe_proof_invariant(name: str) -> Facts:
     yield "prove it", "malachi-model prove --repaired -v"
 
 
+def target_invariants_of(clause: str) -> list[str]:
+    """Return the names of the target's invariants that cite a clause."""
+    return [
+        name for name, each in TARGET_INVARIANTS.items() if clause in ID.findall(each.__doc__ or "")
+    ]
+
+
+def describe_target_invariant(name: str) -> Facts:
+    """Describe an invariant of the target protocol."""
+    yield from docstring_facts(TARGET_INVARIANTS[name])
+    yield "judge it", "malachi-model simulate --protocol target"
+
+
+TARGET_MESSAGES: Mapping[str, type] = {each.__name__: each for each in get_args(Message)}
+
+
+def describe_target_message(name: str) -> Facts:
+    """Describe a message of the target protocol, with the clauses that name it."""
+    yield from docstring_facts(TARGET_MESSAGES[name])
+    yield "fields", ", ".join(each.name for each in fields(TARGET_MESSAGES[name]))
+    rules = find(TARGET).clauses
+    yield from clause_titles(it for it in rules if f"`{name}`" in f"{it.sentence} {it.why}")
+
+
 CLAUSES = (
     Catalogue("clause", lambda: (each.id for each in clauses()), describe_clause),
     Catalogue("property", properties, describe_property),
@@ -397,6 +429,8 @@ OTHERS = (
     Catalogue("check of event logs", LAWS.keys, describe_log_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
+    Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),
+    Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),
     word_catalogue("excuse", glossary.excuses),

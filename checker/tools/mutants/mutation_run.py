@@ -442,7 +442,7 @@ def is_importable(mutant: Mutant) -> bool:
 
 
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Return whether the mutant matches one of the names or prefixes. No names select all."""
+    """Return whether the mutant has one of the names or prefixes, as `target`. None select all."""
     starts = tuple(f"{name}{mark}" for name in names for mark in ":.")
     return not names or f"{mutant.name}:".startswith(starts)
 

@@ -57,7 +57,7 @@ def _clause_links(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[s
     yield "Counterexamples", links
     if row.mutant is not None and not row.defects:
         yield "Mutant that a test catches", [code(row.mutant.change)]
-    own = f"tests/reference/test_{clause.chapter}"
+    own = (f"tests/reference/test_{clause.chapter}", f"tests/{clause.chapter}/")
     tests = sorted(row.tests, key=lambda place: not place.file.startswith(own))
     lines: list[Inline] = [source_link(_name_in_words(each), each) for each in tests[:TESTS]]
     if len(tests) > TESTS:

@@ -11,6 +11,7 @@ from typing import Any, Literal, get_args
 
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.report.citations import (
     ID,
     ROOT,
@@ -190,7 +191,7 @@ def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
     """Return the names of the defects that break each clause, by clause id.
 
     A defect counts for a clause if the invariant that catches it, or the defect's own docstring,
-    cites the clause.
+    cites the clause. For a defect of the target protocol, only its own docstring counts.
     """
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
@@ -198,6 +199,9 @@ def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
         cited += [each for place in replacement_places(defect) for each in cited_clauses(place)]
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
+    for seeded in TARGET_DEFECTS:
+        for each in ID.findall(seeded.mistake.__doc__ or ""):
+            found[each].append(seeded.name)
     return {each: tuple(names) for each, names in found.items()}
 
 

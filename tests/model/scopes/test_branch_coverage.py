@@ -65,6 +65,8 @@ def missed_branches(report):
     measure = Coverage(
         data_file=None, branch=True, source=[str(ROOT / "reference")], config_file=False
     )
+    # The documented and the repaired protocol never run the target's roles.
+    measure.set_option("run:omit", [str(ROOT / "reference/target/*")])
     measure.set_option("run:disable_warnings", ["already-imported"])
     found = []
     with measure.collect():

@@ -22,6 +22,7 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
 from malachi_model.checker.model.promises.excuses import EXCUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.observe.histories import anomalies
@@ -34,6 +35,7 @@ from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import CHAPTERS, clauses
 from malachi_model.spec.freedoms import FREEDOMS
 from tests.support.schemas import validator
@@ -80,6 +82,8 @@ IDS = {
     "call": [*OPERATIONS, *CALLS],
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
+    "invariant of the target": TARGET_INVARIANTS,
+    "message of the target": [each.__name__ for each in get_args(Message)],
     "mode": ["raft", "authoritative", "memory"],
     "protocol generation": get_args(Generation),
     "excuse": names(EXCUSES),
@@ -122,7 +126,7 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
         monkeypatch.setattr(explain, "is_terminal", lambda found=is_watched: found)
         assert run(["explain", "read", "--format", form]) == Exit.OK
         said = capsys.readouterr().out
-        assert all(f"read ({kind})" in said for kind in kinds)
+        assert all(f"read ({kind})" in said.lower() for kind in kinds)
 
 
 def test_a_clause_with_several_invariants_or_none_is_explained_itself():
@@ -131,6 +135,13 @@ def test_a_clause_with_several_invariants_or_none_is_explained_itself():
     invariants = dict(several.facts)["invariants"].split(", ")
     assert [look_up(each)[0].law.clause for each in invariants] == ["PLC-15"] * 2
     assert (none.kind, none.name) == ("clause", "HEA-27")
+
+
+def test_a_clause_of_the_target_is_explained_with_its_code_and_its_invariants():
+    _, (entry,) = look_up("TGT-18")
+
+    assert any("closing.py" in text for label, text in entry.facts if label == "code")
+    assert "a_sealed_segment_is_on_a_majority" in dict(entry.facts)["invariants"].split(", ")
 
 
 @pytest.mark.parametrize(

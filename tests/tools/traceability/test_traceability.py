@@ -94,6 +94,16 @@ def test_a_name_that_no_clause_speaks_of_is_named(kind: str, name: str, golden) 
     golden("spec", hole, name, kind)
 
 
+def test_a_clause_of_the_target_has_its_role_and_its_invariant(table) -> None:
+    (row,) = (each for each in table if each.clause.id == "TGT-25")
+
+    assert [(it.file, it.function) for it in row.code] == [
+        ("reference/target/topics.py", "record_seal")
+    ]
+    assert [it.function for it in row.laws] == ["a_seal_is_final_and_true"]
+    assert row.defects
+
+
 def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
     page = tmp_path / "reference" / "rolling.py"
     page.parent.mkdir()
