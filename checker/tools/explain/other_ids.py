@@ -25,12 +25,8 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.network import wording
-<<<<<<< Updated upstream
-from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
-=======
 from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
-from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
->>>>>>> Stashed changes
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
