@@ -16,13 +16,9 @@ from tempfile import TemporaryDirectory
 from typing import BinaryIO, NoReturn
 
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.observe.histories.anomalies import ADVICE
-from malachi_model.checker.observe.histories.history_judge import judge_history
-from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live import live_page, live_report, live_run
 from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, describe_error
 from malachi_model.checker.observe.live.demo import servers
-from malachi_model.checker.observe.live.diagnosis import Diagnosis
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.history_recorder import safe_text
 from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
@@ -199,13 +195,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
     with REQUEST:
         with _signals_as_interrupts():
             ran = _run_and_record(run, history)
-        verdict = judge_history(read_events(history))
-        # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
-        verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
-        diagnosis = Diagnosis(history, verdict.anomalies)
-        result = live_report.LiveResult(
-            ran, verdict, diagnosis, history, history.with_suffix(".html"), asked.demo_name()
-        )
+        result = live_report.judge_run(ran, history, asked.demo_name())
         _write_reports(asked, result)
     if ran.problems:
         raise CommandError("; ".join(ran.problems), result.exit)

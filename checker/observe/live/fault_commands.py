@@ -235,31 +235,42 @@ class Faults:
     async def _inject(self, turn: ScheduledFault, stop: asyncio.Event) -> None:
         """Inject one fault, let it last, and undo it. Skip it if it lacks a range to work on."""
         fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
-        about: dict[str, object] = {"fault": fault.name, "node": turn.node}
         if fault.needs_range:
             ranges = await self._active_ranges()
             if not 0 < len(ranges) < MOST_RANGES:
                 self._failed[fault.name] = f"the cluster names {len(ranges)} active ranges"
                 return
-            variables["RANGE"], about["range"] = str(ranges[0]), ranges[0]
-        self.now = f"{fault.name} {turn.node}"
-        self._client.recorder.write_event(**about, phase="begin")
-        self._client.recorder.flush()  # if this process is killed, the history names the fault
+            variables["RANGE"] = str(ranges[0])
         error = ""
         try:
-            error = await self._run_action(fault.do, variables, self.now)
-            if error:
-                self._failed[fault.name] = error
-            else:
-                self.done[fault.name] += 1
+            if not (error := await self.begin(fault, variables)):
                 await wait_for_event(stop, turn.lasts if fault.undo else 0)
         finally:  # also after a failure, since a command may fail when half of its work is done
-            if left := await self._undo(fault, variables):
-                self.left = f"{self.now} could not be undone ({left}): undo it by hand"
-            self.now = ""
-            if error or left:
-                about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
-            self._client.recorder.write_event(**about, phase="end")
+            await self.end(fault, variables, error)
+
+    async def begin(self, fault: LiveFault, variables: Mapping[str, str]) -> str:
+        """Note a fault in the history and start it; return its error, or an empty string."""
+        self.now = f"{fault.name} {variables['NODE']}"
+        self._client.recorder.write_event(**_history_fields(fault, variables), phase="begin")
+        self._client.recorder.flush()  # if this process is killed, the history names the fault
+        error = await self._run_action(fault.do, variables, self.now)
+        if error:
+            self._failed[fault.name] = error
+        else:
+            self.done[fault.name] += 1
+        return error
+
+    async def end(self, fault: LiveFault, variables: Mapping[str, str], error: str = "") -> None:
+        """Undo a fault, and note its end in the history. `error` is what `begin` returned."""
+        about = _history_fields(fault, variables)
+        self.now = f"{fault.name} {variables['NODE']}"
+        if left := await self._undo(fault, variables):
+            said = f"{self.now} could not be undone ({left}): undo it by hand"
+            self.left = "; ".join(filter(None, [self.left, said]))
+        self.now = ""
+        if error or left:
+            about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
+        self._client.recorder.write_event(**about, phase="end")
 
     async def _active_ranges(self) -> list[int]:
         """Return the topic's active ranges, or an empty list if several attempts fail.
@@ -294,6 +305,12 @@ class Faults:
             self._complain(": ".join([f"{what} failed", *said]))
             return str(error.args[0])
         return ""
+
+
+def _history_fields(fault: LiveFault, variables: Mapping[str, str]) -> dict[str, object]:
+    """Return the fields with which the history names a fault and its target."""
+    about: dict[str, object] = {"fault": fault.name, "node": variables["NODE"]}
+    return about | ({"range": int(variables["RANGE"])} if "RANGE" in variables else {})
 
 
 async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:

@@ -12,7 +12,9 @@ from junitparser import Skipped
 from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escape
 from malachi_model.checker.conform.reports.summary import escape_text
 from malachi_model.checker.observe.histories import history_report
-from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Kind
+from malachi_model.checker.observe.histories.anomalies import ADVICE, HistoryVerdict, Kind
+from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.support import ci_formats
@@ -121,14 +123,28 @@ class LiveResult:
         return "" if self.demo else left
 
 
-def report_lines(result: LiveResult) -> Iterator[str]:
-    """Yield the lines of the text report. The first ones say why the run does not pass."""
-    yield from filter(None, [result.cause, *result.doubts, result.setting])
+def judge_run(ran: RunFacts, history: Path, demo: str = "") -> LiveResult:
+    """Judge the history that a run has written. Its HTML page belongs next to it."""
+    verdict = judge_history(read_events(history))
+    # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
+    verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
+    diagnosis = Diagnosis(history, verdict.anomalies)
+    return LiveResult(ran, verdict, diagnosis, history, history.with_suffix(".html"), demo)
+
+
+def anomaly_lines(result: LiveResult) -> Iterator[str]:
+    """Yield a line for each of the first anomalies with each symptom, and count the rest."""
     for same in result.diagnosis.symptoms.values():
         for each in same[:SHOWN]:
             yield f"{each.anomaly.first.spot}: {each.title}: {result.describe(each)}"
         if len(same) > SHOWN:
             yield f"and {len(same) - SHOWN:,} more {same[0].title}"
+
+
+def report_lines(result: LiveResult) -> Iterator[str]:
+    """Yield the lines of the text report. The first ones say why the run does not pass."""
+    yield from filter(None, [result.cause, *result.doubts, result.setting])
+    yield from anomaly_lines(result)
     yield from filter(None, [*result.summary, result.remains])
     yield f"history: {result.history}"
     yield f"page: {result.page}"

@@ -96,7 +96,7 @@ async def _knows_api_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
     return True
 
 
-async def _log_in_and_create_topic(
+async def log_in_and_create_topic(
     nodes: Nodes, recorder: HistoryRecorder
 ) -> tuple[Generation, TopicClient]:
     """Log in and create the topic; return the generation and a client. Raises CommandError."""
@@ -126,7 +126,7 @@ async def run_live(
     """Run clients and faults against a cluster, and write the history. Raises CommandError."""
     nodes = Nodes(addresses, access)
     recorder = HistoryRecorder(history, settings.topic, settings.rate, access.redact)
-    preparing = asyncio.create_task(_log_in_and_create_topic(nodes, recorder))
+    preparing = asyncio.create_task(log_in_and_create_topic(nodes, recorder))
     try:
         while not (await asyncio.wait([preparing], timeout=TICK))[0]:
             if watcher.is_interrupted():
