@@ -182,8 +182,20 @@ def show_bug_or_hole(
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
         if subject.name in played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
+        for line in scenario_lines(subject):
+            say(line)
         test = "" if subject.steps else ", with its test"
         say(f"As a report{test}: malachi-model findings {subject.name} --issue")
+
+
+def scenario_lines(bug: Bug) -> Iterator[str]:
+    """Yield the commands that look for a bug in a running cluster, if it has a scenario."""
+    from malachi_model.checker.observe.live.scenarios import files  # noqa: PLC0415 - slow to import
+
+    if bug.name in files.shipped_names():
+        command = f"malachi-model conform live --scenario {bug.name}"
+        yield f"In your cluster: {command} --user app --faults FILE HOST:PORT..."
+        yield f"Without a cluster: {command} --demo"
 
 
 def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:

@@ -6,7 +6,14 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import FILE, FOLDER, format_option, int_option, seconds
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    format_option,
+    int_option,
+    repairs_named,
+    seconds,
+)
 from malachi_model.checker.support.exits import Exit
 
 EXISTING = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -46,6 +53,12 @@ def age(text: str) -> float:
     said="Calls per second; 0 for no limit. By default 50, or 300 with --demo.",
 )
 @click.option("--faults", type=FILE, help="Run the fault commands of this TOML file.")
+@click.option(
+    "--scenario",
+    metavar="NAME|FILE",
+    help="Ask whether the cluster has one known bug: play these steps, and a control, in place of"
+    " the random workload. NAME is a bug such as split-ids.",
+)
 @int_option("--seed", default=1, least=0, most=10**18, said="Seeds the faults and the workload.")
 @click.option("--text", default="", help="Append this to the value of each record.")
 @click.option(
@@ -93,6 +106,12 @@ def age(text: str) -> float:
 @generation_option
 @wrong_option
 @click.option(
+    "--repairs",
+    metavar="NAME,...",
+    help="With --demo and --scenario: add these repairs, and those that they depend on.",
+)
+@click.option("--repaired", "is_repaired", is_flag=True, help="The same with all repairs.")
+@click.option(
     "--out",
     type=FOLDER,
     default="malachi-live",
@@ -103,16 +122,20 @@ def age(text: str) -> float:
 @click.option("--junit", type=FILE, help="Write a JUnit file.")
 @click.option("--markdown", type=FILE, help="Write a summary for CI.")
 @format_option
-def live(**given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
+def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
     """Test a running Malachi cluster for lost, duplicated and reordered records.
 
     It creates its own topic, runs producers, consumers and a consumer group against all nodes,
     reads to the end, and judges the history. `--demo` needs no cluster. See
     docs/guides/check-a-cluster.md.
+
+    With `--scenario`, the bug is shown (exit code 1), not shown (0) or undecided (3). The demo then
+    has the bugs of today's Malachi, unless `--repairs` closes them.
     """
     from malachi_model.checker.commands.observe import live_runner  # noqa: PLC0415 - slow to import
 
-    return live_runner.run_live_test(live_runner.LiveOptions(**given))
+    names = repairs_named(repairs, is_repaired=is_repaired)
+    return live_runner.run_live_test(live_runner.LiveOptions(repairs=names, **given))
 
 
 @click.command("demo-server")

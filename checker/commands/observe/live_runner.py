@@ -5,23 +5,32 @@ import os
 import re
 import signal
 import ssl
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
-from functools import partial
 from math import ceil
 from pathlib import Path
 from secrets import token_urlsafe
 from tempfile import TemporaryDirectory
-from typing import BinaryIO, NoReturn
+from typing import Any, Generic, NoReturn, TypeVar
 
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.observe.live import live_page, live_report, live_run
 from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, describe_error
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.history_recorder import safe_text
+from malachi_model.checker.observe.live.live_report import LiveResult
 from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
+from malachi_model.checker.observe.live.scenarios import reports
+from malachi_model.checker.observe.live.scenarios.experiment import (
+    Experiment,
+    Testbed,
+    run_experiment,
+)
+from malachi_model.checker.observe.live.scenarios.files import check_fit, load_scenario
+from malachi_model.checker.observe.live.scenarios.steps import ExpiredStep, Scenario
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
@@ -44,7 +53,39 @@ OTHER_SIGNALS = (
     *("SIGKILL", "SIGSTOP", "SIGBUS", "SIGFPE", "SIGILL", "SIGSEGV", "SIGSYS", "SIGTRAP"),
 )
 """The signals that do not end a process, that cannot be caught, or that mean it has crashed."""
-Run = Callable[[BinaryIO, Watcher], Awaitable[RunFacts]]
+SCENARIO_RETENTION_MS = 1000
+"""The demo's age limit in a scenario that waits for records to expire."""
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True, slots=True)
+class Formats(Generic[Result]):
+    """The functions that format one kind of result."""
+
+    schema: str
+    json: Callable[[Result], dict[str, object]]
+    lines: Callable[[Result], Iterator[str]]
+    annotations: Callable[[Result], Iterator[str]]
+    junit: Callable[[Result], str]
+    markdown: Callable[[Result], str]
+
+
+OF_WORKLOAD = Formats(
+    "conform-live",
+    live_report.json_report,
+    live_report.report_lines,
+    live_report.github_annotations,
+    live_report.junit_report,
+    live_report.markdown_report,
+)
+OF_SCENARIO = Formats(
+    "conform-live-scenario",
+    reports.json_report,
+    reports.report_lines,
+    reports.github_annotations,
+    reports.junit_report,
+    reports.markdown_report,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +116,8 @@ class LiveOptions:
     markdown: Path | None
     form: Format
     retention: float | None = None
+    scenario: str | None = None
+    repairs: tuple[str, ...] = ()
 
     def check_consistency(self) -> None:
         """Raise CommandError for options that do not go together, or too long a --text."""
@@ -87,9 +130,13 @@ class LiveOptions:
             "server-name": self.server_name,
         }
         of_nodes = {"user": self.user, "map": self.maps, "faults": self.faults, **of_tls}
+        of_workload = {"seconds": self.seconds, "rate": self.rate is not None, "text": self.text}
+        is_directed = self.scenario is not None
         for options, is_allowed, why in (
             (of_nodes, not self.demo, "is not for --demo"),
             ({"generation": self.generation, "wrong": self.wrong}, self.demo, "needs --demo"),
+            (of_workload, not is_directed, "is not for --scenario"),
+            ({"repairs": self.repairs}, self.demo and is_directed, "needs --demo and --scenario"),
             (of_tls, self.tls, "needs --tls"),
             ({"key": self.key}, self.cert, "needs --cert"),
         ):
@@ -101,7 +148,10 @@ class LiveOptions:
     def demo_name(self) -> str:
         """Return what the report calls the demo cluster, or an empty string without --demo."""
         defect = f" with the defect {self.wrong}" if self.wrong else ""
-        return f"the demo{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
+        today = "" if self.scenario is None else " of today's Malachi"
+        added = "all repairs" if len(self.repairs) == len(REPAIRS) else ", ".join(self.repairs)
+        today += f" with {added}" if added else ""
+        return f"the demo{today}{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
 
     def run_settings(self) -> LiveSettings:
         """Return the run's settings, with defaults and the fault plan. Raises CommandError."""
@@ -184,22 +234,58 @@ def run_live_test(asked: LiveOptions) -> Exit:
     """Test a live cluster or the demo with clients, judge their history, and write the reports."""
     asked.check_consistency()
     settings = asked.run_settings()
-    run: Run = partial(_test_demo, asked, settings)
+    scenario = None if asked.scenario is None else load_scenario(asked.scenario)
+    real = None
     if not asked.demo:
         addresses = list(map(parse_address, asked.addresses))
-        run = partial(live_run.run_live, addresses, asked.node_access(), settings)
+        if scenario is not None:
+            check_fit(scenario, settings.plan, len(addresses), str(asked.faults))
+        real = Testbed(addresses, asked.node_access(), settings, asked.out)
     for each in filter(None, (asked.junit, asked.markdown)):
         if not each.parent.is_dir():
             raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
-    history = output.make_folder(asked.out) / f"{settings.topic}.jsonl"
+    output.make_folder(asked.out)
     with REQUEST:
-        with _signals_as_interrupts():
-            ran = _run_and_record(run, history)
-        result = live_report.judge_run(ran, history, asked.demo_name())
-        _write_reports(asked, result)
-    if ran.problems:
-        raise CommandError("; ".join(ran.problems), result.exit)
-    return result.exit
+        if scenario is None:
+            code, problems = _test_with_workload(asked, settings, real)
+        else:
+            code, problems = _test_with_scenario(asked, settings, real, scenario)
+    if problems:
+        raise CommandError("; ".join(problems), code)
+    return code
+
+
+def _test_with_workload(
+    asked: LiveOptions, settings: LiveSettings, real: Testbed | None
+) -> tuple[Exit, list[str]]:
+    """Run the random workload, and report; return the exit code and the user's problems."""
+    history = asked.out / f"{settings.topic}.jsonl"
+
+    async def run(watcher: Watcher) -> RunFacts:
+        """Run the clients against the real cluster, or else against a new demo."""
+        async with nullcontext(real) if real else _demo_testbed(asked, settings) as bed:
+            with live_run.history_file(history) as file:
+                given = bed.addresses, bed.access, bed.settings
+                return await live_run.run_live(*given, file, watcher)
+
+    result = live_report.judge_run(_run_with_progress(run), history, asked.demo_name())
+    _write_reports(asked, result, [result], OF_WORKLOAD)
+    return result.exit, result.ran.problems
+
+
+def _test_with_scenario(
+    asked: LiveOptions, settings: LiveSettings, real: Testbed | None, scenario: Scenario
+) -> tuple[Exit, list[str]]:
+    """Play a scenario, and report; return the exit code and the user's problems."""
+
+    async def run(watcher: Watcher) -> Experiment:
+        """Play on the real cluster, or else on a new demo."""
+        async with nullcontext(real) if real else _demo_testbed(asked, settings, scenario) as bed:
+            return await run_experiment(scenario, bed, watcher)
+
+    experiment = _run_with_progress(run)
+    _write_reports(asked, experiment, [each.result for each in experiment.runs], OF_SCENARIO)
+    return experiment.exit, experiment.problems
 
 
 @contextmanager
@@ -216,24 +302,13 @@ def _signals_as_interrupts() -> Iterator[None]:
             signal.signal(each, signal.SIG_DFL)
 
 
-def _run_and_record(run: Run, history: Path) -> RunFacts:
-    """Perform the run while it writes the file `history`, which is removed if it stays empty."""
-
-    async def run_with_progress(file: BinaryIO) -> RunFacts:
-        """Perform the run, and show its progress line."""
-        with output.progress_line() as show:
-            return await run(file, Watcher(show or (lambda _: None), complain, _is_interrupted))
-
+def _run_with_progress(run: Callable[[Watcher], Coroutine[Any, Any, Result]]) -> Result:
+    """Perform a run, show its progress line, and let it notice signals."""
     try:
-        with history.open("wb") as file:
-            return asyncio.run(run_with_progress(file))
+        with _signals_as_interrupts(), output.progress_line() as show:
+            return asyncio.run(run(Watcher(show or (lambda _: None), complain, _is_interrupted)))
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
-    except OSError as error:
-        raise CommandError(f"{history} cannot be written: {error.strerror or error}") from None
-    finally:
-        if history.exists() and not history.stat().st_size:
-            history.unlink()
 
 
 def _is_interrupted() -> bool:
@@ -241,14 +316,19 @@ def _is_interrupted() -> bool:
     return REQUEST.is_made
 
 
-async def _test_demo(
-    asked: LiveOptions, settings: LiveSettings, file: BinaryIO, watcher: Watcher
-) -> RunFacts:
-    """Start a demo cluster, and run the test against it."""
+@asynccontextmanager
+async def _demo_testbed(
+    asked: LiveOptions, settings: LiveSettings, scenario: Scenario | None = None
+) -> AsyncIterator[Testbed]:
+    """Run a demo cluster for the workload or for a scenario. Raises CommandError."""
     access = Access("demo", token_urlsafe(), timeout=asked.timeout, logins=DEMO_LOGINS)
     login = "demo", access.password
     generation = (asked.generation or "G3").upper()
     wanted = servers.DemoSettings(generation, asked.wrong, login, seed=asked.seed)
+    if scenario is not None:
+        expires = any(isinstance(each, ExpiredStep) for each in scenario.steps)
+        retention_ms = SCENARIO_RETENTION_MS if expires else None
+        wanted = replace(wanted, todays_repairs=asked.repairs, retention_ms=retention_ms)
     if asked.retention is not None:
         wanted = replace(wanted, retention_ms=ceil(asked.retention * 1000))
     if asked.tls:
@@ -257,25 +337,30 @@ async def _test_demo(
             access = replace(access, tls=client_tls_context(cert))
             wanted = replace(wanted, tls=server_tls_context(cert, key))
     async with servers.running_demo(wanted) as demo:
-        settings = replace(settings, plan=demo.fault_plan(settings.seconds))
-        return await live_run.run_live(demo.addresses, access, settings, file, watcher)
+        if scenario is None:
+            plan = demo.fault_plan(settings.seconds)
+        else:
+            plan = demo.scenario_plan()
+            check_fit(scenario, plan, len(demo.addresses), "the demo")
+        settings = replace(settings, plan=plan)
+        yield Testbed(demo.addresses, access, settings, asked.out, asked.demo_name())
 
 
-def _write_reports(asked: LiveOptions, result: live_report.LiveResult) -> None:
-    """Print the result, and write each requested report file."""
+def _write_reports(
+    asked: LiveOptions, result: Result, runs: Sequence[LiveResult], formats: Formats[Result]
+) -> None:
+    """Print a result, and write the page of each run and each requested report file."""
     if asked.form == "json":
-        output.write_json("conform-live", live_report.json_report(result))
+        output.write_json(formats.schema, formats.json(result))
     else:
         is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
-        for line in live_report.github_annotations(result) if is_in_action else ():
+        for line in formats.annotations(result) if is_in_action else ():
             output.say(printable(line))
-        for line in live_report.report_lines(result):
+        for line in formats.lines(result):
             output.say("\n".join(live_report.wrap_line(printable(line))))
-    for path, text in (
-        (result.page, live_page.html_report),
-        (asked.junit, live_report.junit_report),
-        (asked.markdown, live_report.markdown_report),
-    ):
+    for each in runs:
+        output.write_file(each.page, live_page.html_report(each))
+    for path, text in ((asked.junit, formats.junit), (asked.markdown, formats.markdown)):
         if path is not None:
             output.write_file(path, text(result))
 

@@ -97,6 +97,6 @@ class AppendStream:
         try:
             answer = await stream.connection.ask(ApiKey.OPEN_STREAM, stream.on_push, **fields)
         except connections.CallError as error:
-            raise connections.UnsentError(str(error)) from None
+            raise connections.UnsentError(str(error)) from error
         stream.number, stream.window = answer["stream"], answer["appends"]
         self._opened.append(stream)

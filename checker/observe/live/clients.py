@@ -39,6 +39,8 @@ class TopicClient(ABC):
     """Whether a reader is given old records again when its range is split or merged."""
     reports_expiry = True
     """Whether a page says how many records it skips because retention has removed them."""
+    names_primaries = False
+    """Whether a request names the primary of a range."""
 
     def __init__(self, nodes: Nodes, recorder: HistoryRecorder) -> None:
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
@@ -70,3 +72,7 @@ class TopicClient(ABC):
     @abstractmethod
     async def active_ranges(self) -> list[int]:
         """Return the numbers of the topic's active ranges. Raises CallError."""
+
+    async def primary_of(self, _number: int, /) -> LiveNode | None:
+        """Return the primary of an active range; None if it is not known. Raises CallError."""
+        return None

@@ -378,6 +378,8 @@ class Nodes:
         """Why the run cannot continue, such as a refused password. Once set, no login is tried."""
         self.known: dict[Address, LiveNode] = {}
         self.in_use = list(dict.fromkeys(map(self.node_at, addresses)))
+        self.chosen: LiveNode | None = None
+        """The node that gets every call which may go to any node; None to take turns."""
         self._turns = count()
 
     def node_at(self, address: Address) -> LiveNode:
@@ -389,6 +391,8 @@ class Nodes:
 
     def next_node(self) -> LiveNode:
         """Pick the next node in round-robin order, preferring those that are not backing off."""
+        if self.chosen is not None:
+            return self.chosen
         ready = [each for each in self.in_use if not each.is_backing_off] or self.in_use
         return ready[next(self._turns) % len(ready)]
 

@@ -34,11 +34,13 @@ MOST_RANGES = 8
 NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
 UNDO_TRIES, RANGE_TRIES = 3, 6
 
-Action = Callable[[Mapping[str, str]], Awaitable[None]]
+Action = Callable[[Mapping[str, str]], Awaitable[object]]
 """A function that applies a fault or undoes it. Raises FaultError.
 
 It gets its target in the variables `NODE`, or `TOPIC` and `RANGE`.
 """
+Query = Callable[[Mapping[str, str]], Awaitable[str]]
+"""A function that gets the same variables as an `Action`, and returns a line. Raises FaultError."""
 
 
 class FaultError(Exception):
@@ -68,6 +70,8 @@ class FaultPlan:
     every: float
     """The mean time, in seconds, from the end of one fault to the start of the next."""
     lasts: float
+    find_primary: Query | None = None
+    """Returns which of `nodes` is the primary of a range. Only scenarios ask that."""
 
 
 class ScheduledFault(NamedTuple):
@@ -108,11 +112,17 @@ def _parse_plan(content: Mapping[str, Any]) -> FaultPlan:
     """Parse the content of a fault file into a `FaultPlan`. Raises ValueError."""
     tables = {name: each for name, each in content.items() if isinstance(each, dict)}
     shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
-    _check_settings(shared, SETTINGS)
+    _check_settings(shared, (*SETTINGS, "primary"))
     if not tables:
         raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
     faults = [_parse_fault(name, table, shared) for name, table in tables.items()]
-    return FaultPlan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
+    find_primary = None
+    if "primary" in shared:
+        if not _is_usable_string(shared["primary"]) or "nodes" not in shared:
+            raise ValueError("`primary` has to be a shell command that prints one of `nodes`")
+        find_primary = partial(run_command, shared["primary"], shared["timeout"])
+    times = shared["every"], shared["lasts"]
+    return FaultPlan(faults, shared.get("nodes", ()), *times, find_primary)
 
 
 def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
@@ -152,8 +162,10 @@ def _is_usable_string(value: object) -> bool:
     return isinstance(value, str) and bool(value.strip()) and "\0" not in value
 
 
-async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> None:
-    """Run a shell command with `variables` set; kill it after `seconds`. Raises FaultError.
+async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> str:
+    """Run a shell command with `variables` set, and return the last line of its output.
+
+    It is killed after `seconds`. Raises FaultError then, or if it fails.
 
     The command runs in its own session, so that Ctrl-C does not interrupt the undoing of a fault.
     Its output goes to a file, because a pipe would stay open as long as any node that the command
@@ -179,10 +191,11 @@ async def run_command(command: str, seconds: float, variables: Mapping[str, str]
                 os.killpg(process.pid, signal.SIGKILL)
             await process.wait()
             raise FaultError(f"it did not finish within {seconds:g} s") from None
-        if code:
-            output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
-            last = safe_text(output.read()).strip().splitlines()[-1:]
-            raise FaultError(f"exit code {code}", *last)
+        output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
+        last = safe_text(output.read()).strip().splitlines()[-1:]
+    if code:
+        raise FaultError(f"exit code {code}", *last)
+    return "".join(last).strip()
 
 
 # A run

@@ -60,6 +60,8 @@ class Routes:
 class G3(clients.TopicClient):
     """The client for protocol generation G3, which uses the API keys 24 to 34."""
 
+    names_primaries = True
+
     def __init__(self, nodes: connections.Nodes, recorder: HistoryRecorder) -> None:
         super().__init__(nodes, recorder)
         self._brokers: dict[str | None, LiveNode] = {}
@@ -125,6 +127,11 @@ class G3(clients.TopicClient):
         """Reload the routes and return the numbers of the active ranges."""
         self._routes = None
         return sorted(each.number for each in (await self.get_routes()).ranges)
+
+    async def primary_of(self, number: int, /) -> LiveNode | None:
+        """Return the primary of an active range as the routes name it, or None."""
+        routes = await self.get_routes()
+        return next((each.primary for each in routes.ranges if each.number == number), None)
 
     # Appends
 

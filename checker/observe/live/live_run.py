@@ -5,11 +5,13 @@ to its end.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from pathlib import Path
 from secrets import token_hex
-from typing import BinaryIO, Literal
+from typing import Any, BinaryIO, Literal, TypeVar
 
 from malachi_model.checker.observe.live import connections
 from malachi_model.checker.observe.live.clients import TopicClient
@@ -23,6 +25,7 @@ from malachi_model.checker.observe.live.workload import Workload
 from malachi_model.checker.support.exits import CommandError
 
 Generation = Literal["G1", "G2", "G3"]
+Result = TypeVar("Result")
 BITS = 8
 NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
 TICK = 0.1
@@ -116,6 +119,31 @@ async def log_in_and_create_topic(
     return generation, client
 
 
+async def unless_interrupted(work: Coroutine[Any, Any, Result], watcher: Watcher) -> Result:
+    """Return the result of some work, or raise CancelledError if the user interrupts it."""
+    task = asyncio.create_task(work)
+    try:
+        while not (await asyncio.wait([task], timeout=TICK))[0]:
+            if watcher.is_interrupted():
+                raise asyncio.CancelledError
+        return task.result()
+    finally:
+        task.cancel()
+
+
+@contextmanager
+def history_file(path: Path) -> Iterator[BinaryIO]:
+    """Open the file of a history, and remove it if it stays empty. Raises CommandError."""
+    try:
+        with path.open("wb") as file:
+            yield file
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written: {error.strerror or error}") from None
+    finally:
+        if path.exists() and not path.stat().st_size:
+            path.unlink()
+
+
 async def run_live(
     addresses: Sequence[Address],
     access: Access,
@@ -126,12 +154,9 @@ async def run_live(
     """Run clients and faults against a cluster, and write the history. Raises CommandError."""
     nodes = Nodes(addresses, access)
     recorder = HistoryRecorder(history, settings.topic, settings.rate, access.redact)
-    preparing = asyncio.create_task(log_in_and_create_topic(nodes, recorder))
     try:
-        while not (await asyncio.wait([preparing], timeout=TICK))[0]:
-            if watcher.is_interrupted():
-                raise asyncio.CancelledError
-        generation, client = preparing.result()
+        preparing = log_in_and_create_topic(nodes, recorder)
+        generation, client = await unless_interrupted(preparing, watcher)
         names = [each.name for each in nodes.in_use]
         ran = RunFacts(settings.topic, generation, names, settings.seed)
         faults = settings.plan.faults if settings.plan else ()
@@ -142,7 +167,6 @@ async def run_live(
         await _run_workload(client, settings, watcher, ran)
         recorder.end()
     finally:
-        preparing.cancel()
         nodes.close()
     return ran
 

@@ -35,12 +35,14 @@ class FaultSpan(NamedTuple):
 
 
 def note_fault(spans: list[FaultSpan], line: Fields) -> None:
-    """Update `spans` from a history's fault line: add a new span, or end the last one."""
+    """Update `spans` from a history's fault line: add a new span, or end the last of its kind."""
     seconds = line["time"] / 1000
     if line["phase"] == "begin":
         spans.append(FaultSpan(line["fault"], line["node"], seconds, seconds, ""))
     else:
-        spans[-1] = spans[-1]._replace(ended=seconds, error=line.get("error", ""))
+        named = line["fault"], line["node"]
+        at = next(at for at in reversed(range(len(spans))) if spans[at][:2] == named)
+        spans[at] = spans[at]._replace(ended=seconds, error=line.get("error", ""))
 
 
 class RecordEvent(NamedTuple):

@@ -80,9 +80,14 @@ class RunningCluster(Cluster):
     """
 
     def __init__(
-        self, rules: Rules, seed: int, roll_ms: int, retention_ms: int | None = None
+        self,
+        rules: Rules,
+        seed: int,
+        roll_ms: int,
+        retention_ms: int | None = None,
+        setup: Setup = SETUP,
     ) -> None:
-        super().__init__(SETUP, rules, initial_parts(SETUP)[:-1])
+        super().__init__(setup, rules, initial_parts(setup)[:-1])
         self._random = Random(seed)  # noqa: S311 - delays are no secret
         self._roll_ms, self._retention_ms = roll_ms, retention_ms
         self._began, self._serials = monotonic(), count()
@@ -156,11 +161,15 @@ class RunningCluster(Cluster):
             self.start_act(producing.release, front)
             self.start_act(refreshing.refresh, front)
             if tick % 4 == 0 and front == min(BROKERS.keys() - self.halted):
-                self.start_act(coordinating.fail_over, front, None)
-                self.start_act(coordinating.seal_orphans, front)
-                if self._retention_ms is not None:
-                    policy = RetentionPolicy(vocabulary.Millis(self._retention_ms), None)
-                    self.start_act(retaining.apply_retention, front, policy, True)
+                self.coordinate(front)
+
+    def coordinate(self, front: str) -> None:
+        """Start a pass of the coordinator: failover, orphan seals, and retention if it is on."""
+        self.start_act(coordinating.fail_over, front, None)
+        self.start_act(coordinating.seal_orphans, front)
+        if self._retention_ms is not None:
+            policy = RetentionPolicy(vocabulary.Millis(self._retention_ms), None)
+            self.start_act(retaining.apply_retention, front, policy, True)
 
     def is_fault_chosen(self, _kind: str) -> bool:
         """Return whether to lose a message: at random while the network fault is on, else not."""
@@ -222,11 +231,15 @@ class RunningCluster(Cluster):
             self._producing[serial] = request
             numbered.append(replace(each, headers=(*each.headers, (b"", serial))))
         if records:
-            self.start_act(producing.plan, front, Request(topic, tuple(numbered)))
-            self.start_act(rolling.send_fences, front)
+            self.begin_produce(front, Request(topic, tuple(numbered)))
         else:
             request.answer.set_result("")
         return request.answer
+
+    def begin_produce(self, front: str, request: Request) -> None:
+        """Plan a produce at the frontend that was asked, and send the fences that are then due."""
+        self.start_act(producing.plan, front, request)
+        self.start_act(rolling.send_fences, front)
 
     def read_page(
         self, front: str, range_id: RangeId, cursor: vocabulary.ConsumeCursor, most: int

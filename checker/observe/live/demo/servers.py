@@ -5,22 +5,26 @@ import ssl
 import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import combinations
 from pathlib import Path
 
 from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, Rules, with_changes
+from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster import coordinating, refreshing, rolling
+from malachi_model.checker.model.cluster.leading import colocated_frontend
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.observe.live.connections import Address, describe_error
 from malachi_model.checker.observe.live.demo.g1 import G1Session
 from malachi_model.checker.observe.live.demo.g3 import G3Session
 from malachi_model.checker.observe.live.demo.real_time import BROKERS, RunningCluster
 from malachi_model.checker.observe.live.demo.sessions import DemoSession, Shared
+from malachi_model.checker.observe.live.demo.today import TodaysCluster
 from malachi_model.checker.observe.live.fault_commands import FaultError, FaultPlan, LiveFault
 from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 
@@ -55,26 +59,36 @@ class DemoSettings:
     """
     retention_ms: int | None = None
     """How long a sealed segment is kept, in milliseconds; None for ever."""
+    todays_repairs: tuple[str, ...] | None = None
+    """If not None, the cluster follows today's Malachi, with these repairs added."""
 
 
-def demo_rules(wrong: str | None) -> Rules:
-    """Return the repaired protocol, with a seeded defect if one is named. Raises CommandError."""
+def demo_rules(wrong: str | None, todays_repairs: tuple[str, ...] | None = None) -> Rules:
+    """Return the repaired protocol or today's, with any named defect. Raises CommandError."""
+    is_today = todays_repairs is not None
+    rules = with_todays_behaviour(RAFT, todays_repairs or ()) if is_today else add_repairs(RAFT)
     if wrong is None:
-        return add_repairs(RAFT)
+        return rules
     defect = defect_named(wrong)
     if defect is None:
         names = [each.name for each in DEFECTS]
         raise unknown_name("defect", wrong, names, "malachi-model defects")
-    return with_changes(add_repairs(RAFT), defect.changes)
+    return with_changes(rules, defect.changes)
+
+
+def demo_cluster(wanted: DemoSettings) -> RunningCluster:
+    """Return the simulated cluster that the settings ask for. Raises CommandError."""
+    rules = demo_rules(wanted.wrong, wanted.todays_repairs)
+    if wanted.todays_repairs is None:
+        return RunningCluster(rules, wanted.seed, wanted.roll_ms, wanted.retention_ms)
+    return TodaysCluster(rules, wanted.seed, wanted.retention_ms)
 
 
 class Demo:
     """A demo cluster of three nodes that listen on the loopback."""
 
     def __init__(self, wanted: DemoSettings) -> None:
-        self.cluster = RunningCluster(
-            demo_rules(wanted.wrong), wanted.seed, wanted.roll_ms, wanted.retention_ms
-        )
+        self.cluster = demo_cluster(wanted)
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
         self._sessions: dict[DemoSession, None] = {}
@@ -125,6 +139,20 @@ class Demo:
         share = seconds / FAULTS / 2
         return FaultPlan(faults, [str(each) for each in self.addresses], share, min(share, 2))
 
+    def scenario_plan(self) -> FaultPlan:
+        """Return the faults that the steps of a scenario may name."""
+        plan = self.fault_plan(1)
+        faults = (*plan.faults, LiveFault("wipe", self.wipe, self.restart))
+        return replace(plan, faults=faults, find_primary=self.find_primary)
+
+    async def find_primary(self, variables: Variables) -> str:
+        """Return the address of the primary of the range that the variables name."""
+        range_id = _target_range(variables)
+        head = active_segment(self.cluster.metadata(range_id.topic), range_id)
+        if head is None:
+            raise FaultError("the range has no active segment")
+        return str(self.shared.addresses[colocated_frontend(head[1].replica_set[0])])
+
     def _target_frontend(self, variables: Variables) -> str:
         """Return the frontend at the address that a fault's variable `NODE` names."""
         addresses = self.shared.addresses.items()
@@ -149,6 +177,14 @@ class Demo:
         self._killed.add(self._target_frontend(variables))
         self.close_connections(self._target_frontend(variables))
 
+    async def wipe(self, variables: Variables) -> None:
+        """Stop a node, and delete all its copies of segments."""
+        await self.kill(variables)
+        broker = BROKERS[self._target_frontend(variables)]
+        for segment_id, copies in self.cluster.disks.items():
+            if broker in copies:
+                self.cluster.set_copy("drop", segment_id, broker, None)
+
     async def restart(self, variables: Variables) -> None:
         """Restart a node with its disk intact and its memory lost; stop random message loss."""
         await self.resume(variables)
@@ -166,8 +202,7 @@ class Demo:
 
     async def split(self, variables: Variables) -> None:
         """Split the range that the fault's variables `TOPIC` and `RANGE` name."""
-        range_id = RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
-        await self._split_or_merge(self._target_frontend(variables), (range_id,))
+        await self._split_or_merge(self._target_frontend(variables), (_target_range(variables),))
 
     async def merge(self, variables: Variables) -> None:
         """Merge two buddy ranges; a topic's only range is split first. Raises FaultError."""
@@ -185,12 +220,19 @@ class Demo:
 
         An attempt fails if a producer opens a segment in the middle of it.
         """
+        if parents[0] not in self.cluster.metadata(parents[0].topic).ranges:
+            raise FaultError("there is no such range")
         for _ in range(RESHAPE_TRIES):
             self.cluster.start_act(rolling.next_parent, front, parents, (), False)
             await asyncio.sleep(RESHAPE_SECONDS)
             if parents[0] not in self.cluster.active_ranges(parents[0].topic):
                 return
         raise FaultError("the cluster refuses")
+
+
+def _target_range(variables: Variables) -> RangeId:
+    """Return the range that a fault's variables `TOPIC` and `RANGE` name."""
+    return RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
 
 
 @asynccontextmanager

@@ -1,0 +1,215 @@
+"""Plays the control of a scenario and then its trials, and decides whether the bug is shown."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import BinaryIO, Literal, NamedTuple
+
+from malachi_model.checker.observe.live import live_run
+from malachi_model.checker.observe.live.connections import Access, Address, Nodes
+from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
+from malachi_model.checker.observe.live.live_report import LiveResult, judge_run
+from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
+from malachi_model.checker.observe.live.scenarios.playing import Course, Player
+from malachi_model.checker.observe.live.scenarios.steps import FaultStep, Scenario, Variant
+from malachi_model.checker.support.exits import CommandError, Exit
+
+Answer = Literal["shown", "not shown", "undecided"]
+EXITS: dict[Answer, Exit] = {
+    "shown": Exit.BROKEN,
+    "not shown": Exit.OK,
+    "undecided": Exit.UNDETERMINED,
+}
+SETTLE = 2.5
+"""The seconds between two runs, in which every node refreshes its view."""
+
+
+class Played(NamedTuple):
+    """One run of a scenario, with the verdict on its history."""
+
+    name: str
+    """`control`, `trial 1` and so on."""
+    course: Course
+    result: LiveResult
+
+    @property
+    def phrase(self) -> str:
+        """The name as it is used in a sentence."""
+        return "the control" if self.name == "control" else self.name
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether every step that was taken had its effect, and nothing ended the run early."""
+        ran = self.result.ran
+        return not (self.course.failure or ran.is_interrupted or ran.problems)
+
+    @property
+    def has_harm(self) -> bool:
+        """Whether clients saw an anomaly, or the refusals that the scenario looks for."""
+        return bool(self.result.verdict.anomalies or self.course.symptom)
+
+    @property
+    def passes(self) -> bool:
+        """Whether all steps were taken, and the history shows that every record was delivered."""
+        return self.is_whole and not self.has_harm and self.result.exit is Exit.OK
+
+    @property
+    def outcome(self) -> str:
+        """Return what happened in a few words, such as `2 lost` or the step that failed."""
+        course, result = self.course, self.result
+        if result.verdict.anomalies:
+            return "; ".join(filter(None, [result.headline, course.symptom, course.failure]))
+        return course.symptom or course.failure or next(iter(result.doubts), result.headline)
+
+
+@dataclass(slots=True)
+class Experiment:
+    """The runs of a scenario: first the control, then the trials."""
+
+    scenario: Scenario
+    runs: list[Played] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+    """What the user has to put right, such as a fault that could not be undone."""
+    is_interrupted: bool = False
+
+    @property
+    def verdict(self) -> tuple[Answer, str]:
+        """Return whether the bug is shown, and the reason."""
+        last = self.runs[-1]
+        if len(self.runs) > 1 and last.has_harm and not last.course.failure:
+            return "shown", f"the control passes, and {last.name} harms clients"
+        if doubt := self._doubt():
+            return "undecided", doubt
+        return "not shown", "the control and every trial pass"
+
+    def _doubt(self) -> str:
+        """Return why the runs say nothing about the bug; empty if they do."""
+        (control, *trials), last = self.runs, self.runs[-1]
+        if self.is_interrupted or self.problems:
+            return "the scenario was not played to its end"
+        if last.course.failure:
+            return f"the set-up did not take effect in {last.phrase}"
+        if not control.passes:
+            return "the control fails, so a trial would say nothing about this bug"
+        if not last.passes:
+            return f"the history of {last.name} leaves records in doubt"
+        if 2 * sum(bool(each.course.lateness) for each in trials) >= len(trials):
+            return "too few trials were quick enough to provoke the bug"
+        return ""
+
+    @property
+    def exit(self) -> Exit:
+        """The exit code: that of the verdict, unless the scenario could not be played."""
+        answer, _ = self.verdict
+        if answer != "shown" and self.problems:
+            return Exit.USAGE
+        return Exit.UNFINISHED if answer != "shown" and self.is_interrupted else EXITS[answer]
+
+
+@dataclass(frozen=True, slots=True)
+class Testbed:
+    """The cluster that a scenario is played on, and where its histories go."""
+
+    addresses: Sequence[Address]
+    access: Access
+    settings: LiveSettings
+    folder: Path
+    demo: str = ""
+    """A description of the demo cluster; empty for a real one."""
+
+
+async def run_experiment(scenario: Scenario, testbed: Testbed, watcher: Watcher) -> Experiment:
+    """Play the control, and while all runs pass, each trial. Raises CommandError."""
+    experiment, nodes = Experiment(scenario), Nodes(testbed.addresses, testbed.access)
+    names: list[tuple[Variant, str]] = [("control", "control")]
+    names += [("trial", f"trial {number}") for number in range(1, scenario.tries + 1)]
+    try:
+        for variant, name in names:
+            played = await _play_and_judge(scenario, variant, name, nodes, testbed, watcher)
+            experiment.runs.append(played)
+            experiment.problems += played.result.ran.problems
+            experiment.is_interrupted = played.result.ran.is_interrupted
+            if not played.passes:
+                break
+    except CommandError as error:
+        if not experiment.runs:
+            raise
+        experiment.problems.append(str(error))
+    except asyncio.CancelledError:
+        if not experiment.runs:
+            raise
+        experiment.is_interrupted = True
+    finally:
+        nodes.close()
+    return experiment
+
+
+async def _play_and_judge(
+    scenario: Scenario, variant: Variant, name: str, nodes: Nodes, bed: Testbed, watcher: Watcher
+) -> Played:
+    """Play one run on a new topic, and judge its history. Raises CommandError."""
+    history = bed.folder / f"{bed.settings.topic}-{name.replace(' ', '-')}.jsonl"
+    if variant == "trial":
+        await live_run.unless_interrupted(asyncio.sleep(SETTLE), watcher)
+    with live_run.history_file(history) as file:
+        ran, course = await _play(scenario, variant, name, nodes, bed, file, watcher)
+    return Played(name, course, judge_run(ran, history, bed.demo))
+
+
+async def _play(
+    scenario: Scenario,
+    variant: Variant,
+    name: str,
+    nodes: Nodes,
+    bed: Testbed,
+    file: BinaryIO,
+    watcher: Watcher,
+) -> tuple[RunFacts, Course]:
+    """Create a topic, take the steps of a variant, and undo its faults. Raises CommandError."""
+    settings, given = bed.settings, [nodes.node_at(each) for each in bed.addresses]
+    topic = f"{settings.topic}-{name.replace(' ', '-')}"
+    recorder = HistoryRecorder(file, topic, 0, bed.access.redact)
+    nodes.chosen = None
+    preparing = live_run.log_in_and_create_topic(nodes, recorder)
+    generation, client = await live_run.unless_interrupted(preparing, watcher)
+    if scenario.roles and not client.names_primaries and not _has_primary_command(settings):
+        said = f"no request of protocol {generation} names a segment's primary"
+        raise CommandError(f"{said}: add the command `primary` to the file of --faults")
+    ran = RunFacts(topic, generation, [each.name for each in given], settings.seed)
+    reshapes = any(isinstance(it, FaultStep) and it.range is not None for it in scenario.steps)
+    recorder.begin(
+        delivery="at-least-once" if reshapes and client.repeats_after_splits else "exactly-once",
+        **live_run.retention_header(client, settings.retention),
+        generation=generation,
+        nodes=ran.nodes,
+        scenario=scenario.name,
+        run=name,
+    )
+    player = Player(client, given, settings, watcher)
+    playing = asyncio.create_task(player.play(list(scenario.steps_of(variant)), name))
+    try:
+        while not (await asyncio.wait([playing], timeout=live_run.TICK))[0]:
+            ran.is_interrupted = watcher.is_interrupted()
+            if ran.is_interrupted or nodes.trouble:
+                break
+    finally:
+        playing.cancel()
+        await asyncio.wait([playing])
+        await player.undo_faults()
+    if not playing.cancelled():
+        playing.result()
+    recorder.end()
+    ran.seconds, ran.faults = recorder.elapsed, dict(player.faults.done)
+    ran.problems = list(filter(None, [nodes.trouble, player.faults.left]))
+    if player.faults.done and not (ran.problems or ran.is_interrupted):
+        try:
+            await live_run.unless_interrupted(player.wait_for_nodes(), watcher)
+        except asyncio.CancelledError:
+            ran.is_interrupted = True
+    ran.gaps = list(filter(None, [player.course.failure, player.course.symptom]))
+    return ran, player.course
+
+
+def _has_primary_command(settings: LiveSettings) -> bool:
+    return settings.plan is not None and settings.plan.find_primary is not None

@@ -1,0 +1,99 @@
+"""Formats the result of a scenario as text, JSON, JUnit, Markdown and a GitHub annotation."""
+
+from collections.abc import Iterator
+
+from junitparser import Skipped
+
+from malachi_model.checker.conform.reports.markdown import escape
+from malachi_model.checker.conform.reports.summary import escape_text
+from malachi_model.checker.observe.live import live_report
+from malachi_model.checker.observe.live.scenarios.experiment import Experiment, Played
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
+
+
+def report_lines(experiment: Experiment) -> Iterator[str]:
+    """Yield the text report: each run, the steps of the last one, and the verdict."""
+    scenario, last = experiment.scenario, experiment.runs[-1]
+    ran = last.result.ran
+    yield ": ".join(filter(None, [f"scenario {scenario.name}", scenario.title]))
+    yield f"tested: {last.result.demo or ', '.join(ran.nodes)}, client protocol {ran.generation}"
+    if not last.result.demo:
+        yield f"set-up: {scenario.setup}"
+    yield f"the steps of {last.phrase}:"
+    for each in last.course.taken:
+        yield f"{each.seconds:7.1f} s  {each.number:>2}. {each.text}"
+    for played in experiment.runs:
+        yield f"{played.name}: {played.outcome}"
+        if played.course.lateness and played.name != "control":
+            yield f"  too slow: {played.course.lateness}"
+    yield from live_report.anomaly_lines(last.result)
+    if not last.result.demo:
+        topics = ", ".join(each.result.ran.topic for each in experiment.runs)
+        yield f"left behind, as no request deletes a topic: {topics}"
+    yield f"history: {last.result.history}"
+    yield f"page: {last.result.page}"
+    yield verdict_line(experiment)
+
+
+def verdict_line(experiment: Experiment) -> str:
+    """Return the last line of the report, such as `split-ids: shown: ...`."""
+    return ": ".join([experiment.scenario.name, *experiment.verdict])
+
+
+def json_report(experiment: Experiment) -> dict[str, object]:
+    """Return the report as a JSON object."""
+    answer, reason = experiment.verdict
+    return {
+        "scenario": experiment.scenario.name,
+        "setup": experiment.scenario.setup,
+        "result": answer,
+        "reason": reason,
+        "problems": experiment.problems,
+        "runs": [_run_json(each) for each in experiment.runs],
+    }
+
+
+def _run_json(played: Played) -> dict[str, object]:
+    course = played.course
+    return {
+        "name": played.name,
+        "passes": played.passes,
+        "steps": [{**each._asdict(), "seconds": round(each.seconds, 3)} for each in course.taken],
+        "failure": course.failure or None,
+        "symptom": course.symptom or None,
+        "lateness": course.lateness or None,
+        "run": {"schema": "malachi-model/conform-live/1", **live_report.json_report(played.result)},
+    }
+
+
+def junit_report(experiment: Experiment) -> str:
+    """Return JUnit XML with one test, which is skipped if the result is undecided."""
+    answer, _ = experiment.verdict
+    said = escape_text(verdict_line(experiment))
+    details = "\n".join(map(escape_text, report_lines(experiment)))
+    name = escape_text(f"the scenario {experiment.scenario.name} shows no bug")
+    case = junit_case(name, "live", seconds=sum(it.result.ran.seconds for it in experiment.runs))
+    if answer == "shown":
+        case.result = [junit_failure(said, "shown", details)]
+    elif experiment.problems:
+        problems = escape_text("; ".join(experiment.problems))
+        case.result = [junit_failure(problems, "error/run", details)]
+    elif answer == "undecided":
+        case.result = [Skipped(said)]
+    return ci_formats.junit_xml({"malachi-model conform live": [case]})
+
+
+def markdown_report(experiment: Experiment) -> str:
+    """Return the text report under a heading, for a CI job's summary."""
+    heading = escape(f"{experiment.scenario.name}: {experiment.verdict[0]}")
+    block = ci_formats.code_block("\n".join(report_lines(experiment)))
+    return "\n".join([f"## Scenario {heading}", "", *block, ""])
+
+
+def github_annotations(experiment: Experiment) -> Iterator[str]:
+    """Yield a GitHub Actions annotation, unless the bug is not shown."""
+    answer, _ = experiment.verdict
+    if answer != "not shown":
+        said = escape_text(f"{verdict_line(experiment)} ({experiment.runs[-1].outcome})")
+        yield github_annotation("error" if answer == "shown" else "warning", said, title=answer)

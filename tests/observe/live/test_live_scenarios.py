@@ -1,0 +1,398 @@
+"""`conform live --scenario`: the shipped scenarios, the three results, and the user's commands."""
+
+import asyncio
+import json
+import shlex
+from pathlib import Path
+from random import Random
+
+import pytest
+from junitparser import JUnitXml
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.observe import live_runner
+from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.observe.live import fault_commands
+from malachi_model.checker.observe.live.demo.servers import Demo
+from malachi_model.checker.observe.live.scenarios import files
+from malachi_model.checker.observe.live.scenarios.steps import describe_step
+from malachi_model.checker.report.hole_overview import planned_repairs
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.inputs import shipped_toml
+from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
+from tests.support.live_clusters import MARKUP, SECRET, demo, live
+from tests.support.schemas import validator
+from tests.support.simulated_time import simulated_time
+
+MANUAL = (ROOT / "docs" / "reference" / "live-scenarios.md").read_text("utf-8")
+CLOSED_BY = {
+    "blank-primary": None,
+    "counter-off-edge": "open-at-edge",
+    "expired-range": "keep-edge",
+    "low-horizon": "read-horizon",
+    "split-ids": "fetch-topic",
+    "thin-tail": "write-back",
+}
+
+
+@pytest.fixture(autouse=True)
+def password(monkeypatch):
+    monkeypatch.setenv("MALACHI_PASSWORD", SECRET)
+
+
+def report_of(ended):
+    code, out, _ = ended
+    report = json.loads(out)
+    validator("conform-live-scenario").validate(report)
+    for each in report["runs"]:
+        validator("conform-live").validate(each["run"])
+    return code, report
+
+
+@pytest.fixture
+def on_demo(capsys, tmp_path):
+    def play(scenario, *more, patience=7):
+        given = (
+            "--demo",
+            "--scenario",
+            scenario,
+            "--format",
+            "json",
+            "--patience",
+            patience,
+            *more,
+        )
+        with simulated_time():
+            return report_of(live(capsys, tmp_path / "out", *given))
+
+    return play
+
+
+@pytest.fixture
+def written(tmp_path):
+    """Writes a scenario whose steps come between a produce and a read."""
+
+    def write(*steps, top=""):
+        path = tmp_path / "mine.toml"
+        tables = ", ".join(f"{{ {each} }}" for each in ('produce = ["a"]', *steps, 'read = "r"'))
+        path.write_text(f'setup = "any"\nnodes = 3\n{top}\nsteps = [{tables}]\n')
+        return path
+
+    return write
+
+
+# The shipped scenarios
+
+
+def test_each_shipped_scenario_is_of_a_listed_bug_and_in_the_manual_with_its_repair():
+    assert files.shipped_names() == list(CLOSED_BY)
+    for name, repair in CLOSED_BY.items():
+        planned = [each.name for each in planned_repairs(BUGS[name])]
+        (row,) = (each for each in MANUAL.splitlines() if each.startswith(f"| `{name}` |"))
+        assert (repair in planned) if repair else not planned
+        assert (f"`{repair}`" if repair else "no repair") in row
+        assert all(f"`{each}`" in row for each in files.load_scenario(name).fault_names)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("generation", ["G1", "G3"])
+@pytest.mark.parametrize("name", CLOSED_BY)
+def test_the_demo_shows_each_bug_and_its_control_passes(name, generation, on_demo):
+    code, report = on_demo(name, "--generation", generation)
+    control, *_, trial = report["runs"]
+
+    assert (code, report["result"]) == (Exit.BROKEN, "shown")
+    assert (control["name"], control["passes"], trial["passes"]) == ("control", True, False)
+    assert run(["judge", control["run"]["history"]]) == Exit.OK
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("generation", ["G1", "G3"])
+@pytest.mark.parametrize("name", [name for name, repair in CLOSED_BY.items() if repair])
+def test_the_demo_with_the_repair_does_not_show_the_bug(name, generation, on_demo):
+    code, report = on_demo(name, "--generation", generation, "--repairs", CLOSED_BY[name])
+
+    assert (code, report["result"]) == (Exit.OK, "not shown")
+    assert len(report["runs"]) == 1 + files.load_scenario(name).tries
+
+
+@pytest.mark.slow
+def test_no_repair_closes_the_blank_primary(on_demo):
+    assert on_demo("blank-primary", "--repaired")[1]["result"] == "shown"
+
+
+@pytest.mark.slow
+def test_findings_prints_the_line_that_plays_the_scenario_of_a_bug(capsys, tmp_path):
+    assert run(["findings", "blank-primary"]) == Exit.OK
+    (line,) = (each for each in capsys.readouterr().out.splitlines() if each.endswith("--demo"))
+
+    with simulated_time():
+        assert live(capsys, tmp_path, *line.partition("conform live")[2].split())[0] == Exit.BROKEN
+
+
+@pytest.mark.slow
+def test_the_manual_shows_what_a_scenario_prints(capsys, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    block = next(text for _, kind, text in BLOCK.findall(MANUAL) if kind == "text")
+    for command, shown in typed(block):
+        with simulated_time():
+            run(shlex.split(command)[1:])
+        assert is_shown(shown, capsys.readouterr().out)
+
+
+@pytest.mark.slow
+def test_the_scenario_of_the_manual_is_played(on_demo, tmp_path):
+    for name, _, text in BLOCK.findall(MANUAL):
+        if name:
+            (tmp_path / name).write_text("\ufeff" + text, "utf-8", newline="\r\n")
+    plan = fault_commands.read_plan(tmp_path / "directed.toml")
+    for name in CLOSED_BY:
+        files.check_fit(files.load_scenario(name), plan, 3, "directed.toml")
+
+    assert on_demo(tmp_path / "restart.toml")[1]["result"] == "not shown"
+
+
+# Undecided
+
+
+@pytest.mark.slow_except(every=3)
+@pytest.mark.parametrize(
+    ("step", "said"),
+    [
+        ("ranges = [1, 2]", "the active ranges are [0]"),
+        ('fault = "lose-messages", stops = true', "the node still answers"),
+        ('fault = "split", range = 7', "did not succeed"),
+        ('produce = ["b"], unacknowledged = true', "is acknowledged"),
+        ("expired = true", "still gets records"),
+    ],
+)
+def test_a_step_without_its_effect_leaves_the_scenario_undecided(step, said, written, on_demo):
+    path = written(f'{step}, only = "trial"')
+    code, report = on_demo(path, patience=0.5)
+    control, trial = report["runs"]
+
+    assert (code, control["passes"]) == (Exit.UNDETERMINED, True)
+    assert "set-up" in report["reason"]
+    assert said in trial["failure"]
+
+
+def test_no_trial_is_played_after_a_control_that_fails(written, on_demo):
+    steps = 'fault = "wipe"', 'undo = "wipe"', 'quiet = 1, only = "trial"'
+    code, report = on_demo(written(*steps))
+    (control,) = report["runs"]
+
+    assert (code, control["run"]["result"]) == (Exit.UNDETERMINED, "anomalies")
+    assert "the control fails" in report["reason"]
+
+
+def test_a_node_that_cannot_be_reached_does_not_show_a_bug(written, on_demo):
+    steps = 'fault = "kill", node = 2, only = "trial"', 'produce = ["b"], node = 2, shows = true'
+    code, report = on_demo(written(*steps), "--generation", "G1")
+
+    assert (code, report["runs"][-1]["symptom"]) == (Exit.UNDETERMINED, None)
+
+
+@pytest.mark.parametrize(("within", "code"), [(0.5, Exit.UNDETERMINED), (2, Exit.OK)])
+def test_trials_that_are_too_slow_do_not_pass(within, code, written, on_demo):
+    ended, report = on_demo(written(f'quiet = 1, within = {within}, only = "trial"'))
+
+    assert (ended, bool(report["runs"][1]["lateness"])) == (code, code != Exit.OK)
+
+
+def test_the_next_run_waits_for_a_node_that_starts_slowly(written, on_demo, monkeypatch):
+    restart, starting = Demo.restart, []
+
+    async def start_in_the_background(self, variables):
+        async def later():
+            await asyncio.sleep(5)
+            await restart(self, variables)
+
+        starting.append(asyncio.create_task(later()))
+
+    monkeypatch.setattr(Demo, "restart", start_in_the_background)
+    code, _ = on_demo(written('fault = "kill", node = 3', 'quiet = 1, only = "trial"'))
+
+    assert (code, len(starting)) == (Exit.OK, 2)
+
+
+# The user's commands
+
+FAULTS = """
+nodes = ["one", "two", "three"]
+{top}
+[touch]
+do = 'echo "do $NODE" >> log{fails}'
+undo = 'echo "undo $NODE" >> log{sticks}'
+[unused]
+do = 'echo unused >> log'
+"""
+
+
+@pytest.fixture
+def with_commands(capsys, tmp_path, monkeypatch):
+    """Plays a scenario with shell commands; returns how it ended, and what the commands did."""
+    monkeypatch.chdir(tmp_path)
+
+    def play(scenario, *more, generation="G3", order=(0, 1, 2), top="", fails="", sticks=""):
+        Path("log").touch()
+        Path("faults.toml").write_text(FAULTS.format(top=top, fails=fails, sticks=sticks))
+        with demo(generation, todays_repairs=()) as cluster:
+            addresses = [cluster.addresses[at] for at in order]
+            given = ("--user", "app", "--faults", "faults.toml", "--scenario", scenario, *more)
+            ended = live(capsys, tmp_path / "out", *addresses, *given)
+        return ended, Path("log").read_text().splitlines()
+
+    return play
+
+
+ROLES = (
+    'fault = "touch", node = "primary", only = "trial"',
+    'fault = "touch", node = "follower 2", only = "trial"',
+    'undo = "touch", node = "primary", only = "trial"',
+)
+
+
+def test_faults_are_aimed_at_the_primary_that_the_routes_name(written, with_commands):
+    (code, _, _), log = with_commands(written(*ROLES), order=(1, 0, 2))
+
+    assert (code, log) == (Exit.OK, ["do two", "do three", "undo two", "undo three"])
+
+
+def test_the_oldest_protocol_needs_a_command_that_names_the_primary(written, with_commands):
+    path = written(*ROLES)
+    (code, _, err), log = with_commands(path, generation="G1")
+    assert (code, log, "`primary`" in err) == (Exit.USAGE, [], True)
+
+    (code, _, err), log = with_commands(path, generation="G1", top="primary = 'echo four'")
+    assert (code, log, "'four'" in err) == (Exit.UNDETERMINED, [], True)
+
+    top = """primary = 'test "$RANGE" = 0 && echo asking && echo " three"'"""
+    (code, _, _), log = with_commands(path, generation="G1", top=top)
+    assert (code, log) == (Exit.OK, ["do three", "do two", "undo three", "undo two"])
+
+
+def test_a_command_that_fails_is_undone_and_leaves_the_scenario_undecided(written, with_commands):
+    (code, _, _), log = with_commands(written(*ROLES), fails="; false")
+
+    assert (code, log) == (Exit.UNDETERMINED, ["do one", "undo one"])
+
+
+def test_a_fault_that_cannot_be_undone_is_named_and_the_others_are_tried(written, with_commands):
+    (code, _, err), log = with_commands(written(*ROLES), sticks="; false")
+
+    assert (code, log.count("undo three")) == (Exit.USAGE, fault_commands.UNDO_TRIES)
+    assert "touch one could not be undone" in err
+    assert "touch three could not be undone" in err
+
+
+def test_an_interrupt_lets_a_command_end_and_undoes_it(written, with_commands, monkeypatch):
+    command, begun = fault_commands.run_command, []
+
+    async def slowly(*given):
+        begun.append(given)
+        await asyncio.sleep(1)
+        return await command(*given)
+
+    monkeypatch.setattr(fault_commands, "run_command", slowly)
+    monkeypatch.setattr(live_runner, "_is_interrupted", lambda: bool(begun))
+    (code, out, _), log = with_commands(written(*ROLES))
+
+    assert (code, log) == (Exit.UNFINISHED, ["do one", "undo one"])
+    assert "undecided" in out
+
+
+@pytest.mark.parametrize(
+    ("scenario", "order", "said"),
+    [
+        ("low-horizon", (0, 1), "exactly 3 nodes"),
+        ("low-horizon", (0, 1, 2), "[kill], which faults.toml lacks"),
+        ("split-id", (0, 1, 2), "split-ids"),
+        ("absent.toml", (0, 1, 2), "absent.toml"),
+        (None, (0, 1, 2, 2), "`nodes` has to name the node of each address"),
+    ],
+)
+def test_a_scenario_that_cannot_be_played_gets_one_line_and_runs_nothing(
+    scenario, order, said, written, with_commands
+):
+    (code, out, err), log = with_commands(scenario or written(ROLES[0]), order=order)
+
+    assert (code, out, err.count("\n"), log) == (Exit.USAGE, "", 1, [])
+    assert said in err
+
+
+# The file
+
+
+@pytest.mark.parametrize(
+    ("steps", "said"),
+    [
+        (["quiet = 1"], "there is no control"),
+        (['quiet = 0, only = "trial"'], "in step 2, `quiet` has to be seconds"),
+        (['quiet = 1, read = "r"'], "exactly one of"),
+        (['run = "rm -r x"'], "exactly one of"),
+        (['fault = "kill", do = "rm -r x"'], "no key 'do'"),
+        (['quiet = 1, node = "leader"'], "`node` has to be"),
+        (['quiet = 1, node = "follower 3", only = "trial"'], "`nodes = 4`"),
+        (['fault = "kill", only = "trial"', 'undo = "kill"'], "step 3 of the control, no fault"),
+        (['produce = ["a"], only = "trial"'], "produced again"),
+        (['fault = "reboot", only = "trial"'], "[reboot], which the demo lacks"),
+        (['fault = "split", only = "trial"'], "a `range`"),
+        (
+            ['fault = "merge", only = "trial"', 'undo = "merge", only = "trial"'],
+            "`undo` in [merge]",
+        ),
+    ],
+)
+def test_a_wrong_step_gets_one_line(steps, said, written, capsys, tmp_path):
+    with simulated_time():
+        code, out, err = live(capsys, tmp_path, "--demo", "--scenario", written(*steps))
+
+    assert (code, out, err.count("\n")) == (Exit.USAGE, "", 1)
+    assert said in err
+
+
+@pytest.mark.parametrize(
+    "given",
+    ["--demo --repairs keep-latch", "--demo --scenario split-ids --rate 0", "--demo --scenario="],
+)
+def test_options_that_do_not_go_with_a_scenario_are_refused(given, capsys, tmp_path):
+    code, out, err = live(capsys, tmp_path, *given.split())
+
+    assert (code, out, err.count("\n")) == (Exit.USAGE, "", 1)
+
+
+@pytest.mark.parametrize("name", CLOSED_BY)
+def test_a_damaged_scenario_is_parsed_or_refused_with_a_reason(name):
+    random, refused = Random(name), 0
+    odd = [None, True, -1, 0, 2, 1.5, float("nan"), "", "primary", "trial", [], [[]], ["x"], {}]
+    for _ in range(150):
+        content = shipped_toml(files.PACKAGE, f"{name}.toml")
+        table = random.choice([content, *content["steps"]])
+        key = random.choice([*table, *table, random.choice([*files.SHAPES, "name"])])
+        table[key] = random.choice(odd)
+        if table[key] is None:
+            del table[key]
+        try:
+            scenario = files.parse_scenario(name, content)
+        except ValueError:
+            refused += 1
+        else:
+            assert all(map(describe_step, scenario.steps))
+
+    assert 0 < refused < 150
+
+
+def test_reports_for_ci_keep_the_text_of_a_scenario_as_text(written, capsys, tmp_path, monkeypatch):
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    steps = 'fault = "wipe", only = "trial"', 'undo = "wipe", only = "trial"'
+    path = written(*steps, top=f"title = {json.dumps(MARKUP + chr(10) + '::error ```')}")
+    reports = ("--junit", tmp_path / "j.xml", "--markdown", tmp_path / "s.md", "--patience", "1")
+    with simulated_time():
+        code, out, _ = live(capsys, tmp_path, "--demo", "--scenario", path, *reports)
+    ((case,),) = JUnitXml.fromfile(str(tmp_path / "j.xml"))
+
+    assert (code, case.result[0].type) == (Exit.BROKEN, "shown")
+    assert [each[:20] for each in out.splitlines() if each[:2] == "::"] == ["::error title=shown:"]
+    assert "\x1b" not in out
+    assert (tmp_path / "s.md").read_text().splitlines()[2] == "````text"
+    assert len(list(tmp_path.glob("*.html"))) == 2
