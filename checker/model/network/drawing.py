@@ -1,6 +1,7 @@
 """Draws the steps of a random run: phases with faults, and service after each of them."""
 
 import heapq
+import itertools
 
 from malachi_model.checker.model.network.actions import (
     Action,
@@ -20,7 +21,7 @@ from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import CLIENTS, Serve, Service
 from malachi_model.checker.model.network.workload import Workload
-from malachi_model.reference.target.messages import Operation
+from malachi_model.reference.target.messages import Operation, Unavailable
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
@@ -45,6 +46,8 @@ class Drawer:
         self.was_due = False
         """Whether service was due in the last phase."""
         self._step = 0
+        self._clients = list(CLIENTS)
+        self._client_numbers = itertools.count(len(CLIENTS) + 1)
         self._arrivals: list[tuple[float, MessageId]] = []
         self._held_until: dict[Address | tuple[Address, Address], int] = {}
         """The nodes that are paused and the links that are cut, and until which step."""
@@ -137,21 +140,27 @@ class Drawer:
 
     def _ask(self, operation: Operation | None = None) -> None:
         """Let a client make a request. One that has waited in vain may give up and go on."""
-        client = self.dice.choice(CLIENTS)
-        request = self.player.next_request(client)
+        dice, place = self.dice, self.dice.randrange(len(self._clients))
+        request = self.player.next_request(self._clients[place])
         last = self.player.truth.calls.get(request._replace(number=request.number - 1))
-        if last is None or last.result is not None or self.dice.chance(0.3):
-            frontend = self.dice.choice(self.layout.frontends)
-            self._do(Ask(request, frontend, operation or self.workload.draw(request)))
+        if last is not None and last.result is None and dice.chance(0.7):
+            return
+        if last is not None and last.result in (None, Unavailable()) and dice.chance(0.6):
+            # It connects anew, so its next request does not supersede the one that may be late.
+            self._clients[place] = f"p{next(self._client_numbers)}"
+            request = self.player.next_request(self._clients[place])
+        frontend = dice.choice(self.layout.frontends)
+        self._do(Ask(request, frontend, operation or self.workload.draw(request)))
 
     def _tick(self) -> None:
-        """Fire the timers of all coordinators, or of one node."""
+        """Fire the timers of all coordinators, of all frontends, or of one node."""
         dice, layout = self.dice, self.layout
         self._do(Elapse(dice.choice((1, 10, 40))))
         nodes: tuple[Address, ...] = layout.coordinators
         if not dice.chance(self.mix.focus.coordinating):
             vnodes = sorted(layout.settings.tokens)
-            nodes = (dice.choice([*layout.frontends * 2, *layout.coordinators, *vnodes]),)
+            single = (dice.choice([*layout.frontends, *layout.coordinators, *vnodes]),)
+            nodes = layout.frontends if dice.chance(0.4) else single
         for node in nodes:
             if node not in self.network.stopped and self._held_until.get(node, 0) <= self._step:
                 self._do(Fire(node, self._suspects()))

@@ -34,6 +34,7 @@ class Focus:
     """How much of the ticking is that of coordinators."""
     spares: tuple[int, ...] = (0, 0, 1)
     vnodes: tuple[int, ...] = (1,)
+    timeouts: tuple[int, ...] = (1, 2, 3, 5, 8)
     produce_weight: int = 8
 
 
@@ -50,7 +51,7 @@ CLOSING = Focus(
 READING = Focus(
     kinds=("consume", "reshape", "roll"),
     faults=("crash", "partition"),
-    messages=("Append", "Replicate", "Fence", "RecordSeal", "Read", "Served", "View", "Operate"),
+    messages=("Append", "Replicate", "Fence", "Fenced", "RecordSeal", "Read", "Served", "View"),
     asking=0.14,
     coordinating=0.3,
     produce_weight=5,
@@ -73,6 +74,7 @@ OPERATING = Focus(
     asking=0.16,
     coordinating=0.15,
     vnodes=(1, 2, 3, 3),
+    timeouts=(1, 1, 1, 2, 4),
     produce_weight=3,
 )
 EVERYTHING = Focus(
@@ -87,6 +89,7 @@ EVERYTHING = Focus(
     vnodes=(1, 1, 2, 3),
 )
 FOCUSES = (
+    READING,
     CLOSING,
     CLOSING,
     READING,
@@ -127,7 +130,7 @@ def draw_layout(dice: Dice, focus: Focus) -> Layout:
         segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
         segment_max_age_ms=dice.randint(10, 200) if dice.chance(0.2) else None,
         patience=dice.randint(1, 3),
-        timeout=dice.randint(1, 8),
+        timeout=dice.choice(focus.timeouts),
     )
     is_old = dice.chance(0.3)
     first = OldTopic(
@@ -184,7 +187,7 @@ def draw_mix(dice: Dice, focus: Focus) -> Mix:
         faults=tuple(
             each for each in FAULTS if dice.chance(0.6 if each in focus.faults else others)
         ),
-        slow=frozenset(dice.sample(focus.messages, dice.randint(1, 4))),
+        slow=frozenset(dice.sample(focus.messages, dice.randint(1, 5))),
         loss=dice.choice((0.0, 0.0, 0.03, 0.1)),
         delay=dice.choice((0.0, 0.03, 0.15)),
         repetition=dice.choice((0.0, 0.02, 0.1)),

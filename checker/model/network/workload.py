@@ -48,7 +48,7 @@ GROUPS = (Group("g"), Group("h"))
 KINDS: Mapping[str, int] = {
     "consume": 5,
     "roll": 2,
-    "reshape": 2,
+    "reshape": 3,
     "topic": 2,
     "bind": 1,
     "commit": 3,
@@ -164,7 +164,7 @@ class Workload:
     def _reshape(self, name: TopicName) -> Operation:
         topic, first = self.truth.topic(name), self._range(name)
         ranges = topic.metadata.ranges
-        if first in ranges and self._chance(0.5):
+        if first in ranges and self._chance(0.7):
             for second in sorted(ranges):
                 if topic.is_active(second) and are_buddies(ranges[first], ranges[second]):
                     return MergeRanges(first, second)
