@@ -245,6 +245,9 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
         return f"{name} is applied twice"
     if isinstance(call.result, Refusal) and call.result.is_definite:
         return f"{name} is applied after it was refused"
+    versions = [each.topic.version for each in earlier]
+    if cause.version != versions[-1] or change.after.topic.version in versions:
+        return f"{name} is applied to another version than it names, or leaves an old version"
     if call.until is not None and any(
         isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
     ):
