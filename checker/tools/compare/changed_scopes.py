@@ -1,7 +1,8 @@
 """Searches a scope in both versions at once, and reports each difference by its shortest run."""
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.phrases import with_short_ids
@@ -15,7 +16,13 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
 from malachi_model.checker.tools.compare.culprits import fallback_clauses, find_cause, record_calls
-from malachi_model.checker.tools.compare.product import Divergence, Product, SharedOutcome, StepEnd
+from malachi_model.checker.tools.compare.product import (
+    Divergence,
+    Product,
+    SharedOutcome,
+    StepEnd,
+    outcomes_of_step,
+)
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
@@ -137,7 +144,7 @@ class ScopeComparison:
     def locate_cause(self, parting: Divergence) -> Origin:
         """Find the function that causes a divergence, by repeating the step in both versions."""
         calls = []
-        for version, again in zip(self.pair, parting.again, strict=True):
+        for version, again in zip(self.pair, self._repeats_of(parting), strict=True):
             if self.has_clients:  # a step that is remembered would make no call
                 version.forget_steps()
             with record_calls(version) as made:
@@ -145,6 +152,17 @@ class ScopeComparison:
             calls.append(made)
         otherwise = Origin(f"the rule {parting.rule}", "", fallback_clauses(*calls))
         return find_cause(self.pair, calls[0], calls[1], otherwise)
+
+    def _repeats_of(self, parting: Divergence) -> Sequence[Callable[[], object]]:
+        """Return for each version a function that repeats the diverging step."""
+        if not self.name.startswith("target-") or not parting.states:
+            return parting.again
+        # A model of the target remembers the steps of its roles, so only a new one calls them.
+        models = ({it.name: it for it in each.model(self.name).steps} for each in self.pair)
+        return [
+            partial(outcomes_of_step, steps.get(parting.step or ""), state)
+            for steps, state in zip(models, parting.states, strict=True)
+        ]
 
     def build_difference(
         self, run: list[SharedOutcome], parting: Divergence, cause: Origin

@@ -13,7 +13,7 @@ from types import FrameType
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
-from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, no_such_scope, scope_named
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress
@@ -32,6 +32,8 @@ FEWER_ACTS = ":acts=1"
 
 With more actions, searching both versions together is too slow.
 """
+MOST_TARGET_STATES = 100_000
+"""A default comparison leaves out the scopes of the target protocol that are larger."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +165,8 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
     )
     if pair.new.repairs:
         default = {each: None for each in default if each.startswith("client-")}
+    else:
+        default |= dict.fromkeys(target_scopes_for(pair.sources.paths))
     for name in named or (each + FEWER_ACTS * each.startswith("open-") for each in default):
         had, has = (version["scope_named"](name) is not None for version in pair)
         if had and has:
@@ -171,6 +175,13 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
             result.gaps.append(Gap("scope", name, f"only the {SIDES[has]} version has it"))
         else:
             raise unknown_name("scope", name, [x.name for x in listed], "malachi-model scopes")
+
+
+def target_scopes_for(changed: Iterable[str]) -> list[str]:
+    """Return the small scopes of the target protocol, if a file of its roles has changed."""
+    if not any(path.startswith("reference/target/") for path in changed):
+        return []
+    return [it.name for it in TARGET_SCOPES if it.size and it.size.states <= MOST_TARGET_STATES]
 
 
 def load_suites(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:

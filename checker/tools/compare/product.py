@@ -57,6 +57,8 @@ class Divergence:
     """For each version, a function that repeats the call that diverged."""
     holds: tuple[str, ...] = ()
     """The invariant's verdict in each version: `holds` or `is broken`."""
+    states: Sequence[Parts] = ()
+    """For each version, the state in which the step was taken."""
 
 
 def outcomes_of_step(step: Step | None, state: Parts) -> list[StepEnd]:
@@ -299,7 +301,7 @@ class JointStep(Joint):
         )
         old, new = (call() for call in again)
         self.product.probes |= self.product.ran
-        parting = partial(Divergence, step=self.name, rule=self.rule, again=again)
+        parting = partial(Divergence, step=self.name, rule=self.rule, again=again, states=states)
         if any(each.has_raised for each in (*old, *new)):
             yield parting("raises", ends=(next(iter(old), None), next(iter(new), None)))
             return

@@ -10,6 +10,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.tools.compare.comparison import target_scopes_for
 from tests.support.schemas import validator
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -66,6 +67,23 @@ def test_a_difference_that_a_repair_makes_is_shown_under_its_clause(compared):
     _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
 
     assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
+
+
+@pytest.mark.slow
+def test_a_change_of_a_role_of_the_target_is_shown_under_its_clause(copy, compared):
+    edit(copy / "reference/target/topics.py", "move_replica", "return topic")
+
+    _, report = compared(ROOT, copy, "--scope=target-blank", *ALONE)
+
+    assert [each["cause"]["clauses"] for each in report["differences"]] == [["TGT-26"]]
+
+
+def test_the_small_scopes_of_the_target_are_compared_only_if_a_role_has_changed():
+    names = target_scopes_for(["reference/rolling.py", "reference/target/store.py"])
+
+    assert "target-blank" in names
+    assert "target-failover" not in names
+    assert target_scopes_for(["reference/store.py"]) == []
 
 
 @pytest.mark.slow
