@@ -12,7 +12,8 @@ from threading import Thread
 from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.tools.explorer.links import Link, checksum
-from malachi_model.checker.tools.explorer.screens import Screen, ScreenRequest, handle_request
+from malachi_model.checker.tools.explorer.screen_types import Screen, ScreenRequest
+from malachi_model.checker.tools.explorer.screens import handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import open_subject
 from malachi_model.checker.tools.explorer.terminal import box_lines

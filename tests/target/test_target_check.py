@@ -8,6 +8,8 @@ from junitparser import JUnitXml
 
 from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.target import catalogue
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
@@ -67,6 +69,20 @@ def test_the_shards_share_the_targets_random_runs(capsys):
     reports = [reported(capsys, "--shard", f"{number}/2")[1] for number in (1, 2)]
 
     assert [each["target_sampled"]["runs"] for each in reports] == [2, 1]
+    assert [len(each.get("target_defects", ())) for each in reports] == [len(TARGET_DEFECTS), 0]
+
+
+@pytest.mark.usefixtures("small_check")
+def test_a_defect_that_is_no_longer_caught_fails_the_check(capsys, monkeypatch, tmp_path):
+    harmless = replace(TARGET_DEFECTS[0], mistake=lambda _node, _event: None)
+    monkeypatch.setattr(catalogue, "TARGET_DEFECTS", [harmless])
+    junit = tmp_path / "junit.xml"
+
+    code = run(["check", "--protocol", "target", "--workers", "1", "--junit", str(junit)])
+
+    assert code == Exit.BROKEN
+    assert "changed: T01 is not caught" in capsys.readouterr().out
+    assert "T01 is not caught" in junit.read_text("utf-8")
 
 
 @pytest.mark.parametrize(

@@ -67,6 +67,14 @@ def test_a_defect_opens_at_its_breach_and_can_be_compared_with_the_true_roles():
     assert (swapped.at, swapped.beside, swapped.breaking) == (screen.at - 1, "T05", [])
 
 
+@pytest.mark.slow
+def test_a_scope_opens_where_its_search_begins():
+    screen = ask("target-healing")
+
+    assert screen.at > 0
+    assert "sealed at" in picture(screen)
+
+
 def test_a_saved_run_with_a_defect_opens_again_as_a_file():
     saved = ask("T05", save=True)
 

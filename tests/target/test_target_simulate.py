@@ -94,6 +94,13 @@ def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys
     assert "Stored #1 is not in flight" in capsys.readouterr().err
 
 
+@pytest.mark.slow
+def test_a_walk_through_a_scope_is_saved_as_a_case_that_plays_again(tmp_path):
+    assert run([*SIMULATE, "target-retry", "--walks", "2", "--out", str(tmp_path)]) == Exit.OK
+
+    assert run(["run", str(tmp_path / "target-retry.toml")]) in {Exit.OK, Exit.UNDETERMINED}
+
+
 def test_a_shrunk_script_plays_again_to_the_same_breach():
     roles = on_append(acknowledge_at_once)
     failed = next(each for seed in range(20) if (each := play_seed(seed, roles)).broken)

@@ -222,7 +222,7 @@ def search_and_report(
                 else run.display_verdict
             )
             searches = run.reports, run.expected, run.unsearched(chosen)
-            results = Results(*searches, word, run.suspected_edits(), run.error)
+            results = Results(*searches, word, run.suspected_edits(), run.error, run.target_defects)
             write_ci_reports(results, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 

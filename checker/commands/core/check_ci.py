@@ -20,6 +20,7 @@ from malachi_model.checker.report.citations import implementers, place_of_invari
 from malachi_model.checker.report.counterexamples import trace_report
 from malachi_model.checker.report.expectations import DefectsAndFindings
 from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.report.target_defects import TargetResult
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import (
@@ -51,6 +52,7 @@ class Results(NamedTuple):
     edits: Sequence[Edit] = ()
     """The edits that may have made it fail, the most likely first."""
     error: ErrorReport | None = None
+    target_defects: Sequence[TargetResult] = ()
 
 
 def write_ci_reports(
@@ -82,6 +84,10 @@ def junit_report(results: Results) -> str:
             suites[kind].append(
                 junit_case(f"{each.record.name} {each.record.title}", kind, *changes)
             )
+    for played in results.target_defects:
+        name, kind = f"{played.defect.name} {played.defect.title}", "defects of the target"
+        changes = [junit_failure(played.problem, "changed", edited)] if played.problem else []
+        suites.setdefault(kind, []).append(junit_case(name, kind, *changes))
     for kind, names in results.unsearched.items():
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [junit_case(each, kind, Skipped(reason)) for each in names]
@@ -126,7 +132,7 @@ def within_size_limit(parts: Iterable[str]) -> str:
 
 def markdown_summary(results: Results) -> Iterator[str]:
     """Yield the Markdown summary of a check in parts: single lines, and whole blocks of code."""
-    searched, expected, unsearched, verdict, edits, error = results
+    searched, expected, unsearched, verdict, edits, error, target_defects = results
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
@@ -157,6 +163,7 @@ def markdown_summary(results: Results) -> Iterator[str]:
     if expected is not None:
         for found in (expected.defects, expected.findings):
             yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
+    yield from (f"- {escape(each.problem)}" for each in target_defects if each.problem)
 
 
 def annotations(searched: Searched, unsearched: Unsearched, edits: Sequence[Edit]) -> Iterator[str]:

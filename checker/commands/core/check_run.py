@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
+    from malachi_model.checker.report.target_defects import TargetResult
 
 SCOPES = ALL_SCOPES
 """The scopes from which a check takes those of its level."""
@@ -219,6 +220,7 @@ class CheckRun:
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
     seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
     expected: "DefectsAndFindings | None" = None
+    target_defects: "Sequence[TargetResult]" = ()
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
     overgrown: set[str] = field(default_factory=set)
@@ -353,6 +355,10 @@ class CheckRun:
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
             if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
                 self.search_records(records)
+            # Of several shards, the one with the first random run of the target plays its defects.
+            is_due = 0 in self.target_seeds and not self.is_recording
+            if is_due and is_done and not (self.is_broken or REQUEST.is_made):
+                self.play_target_defects()
             self.require_evidence(scopes)
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
@@ -422,6 +428,14 @@ class CheckRun:
 
         self.expected = split_results(records, dict(self.run_searches([], records)))
         self.exits.extend(self.expected.exits)
+
+    def play_target_defects(self) -> None:
+        """Play the defects of the target protocol, and store their results in `target_defects`."""
+        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.report.target_defects import play_defect  # noqa: PLC0415 - slow to import
+
+        self.target_defects = [play_defect(each) for each in TARGET_DEFECTS]
+        self.exits.extend(Exit.BROKEN for each in self.target_defects if each.problem)
 
     def samples(self) -> "list[Sample]":
         """Return this check's random runs in batches, those of the two protocols in turn."""
@@ -681,6 +695,8 @@ class CheckRun:
         content = {key: value for it in results if it for key, value in it.as_json().items()}
         if self.target_sampled is not None:
             content["target_sampled"] = self.target_sampled.as_json()["sampled"]
+        if self.target_defects:
+            content["target_defects"] = [it.as_json(has_trace=False) for it in self.target_defects]
         return content
 
     def notices(self) -> Iterator[str]:
@@ -699,6 +715,7 @@ class CheckRun:
             if seen.complaints or seen.traces or seen.parts:
                 yield from detail_lines(scope, report, seen, is_verbose=False)
         yield from recorded_change_lines(self.reports, self.expected, is_whole=self.is_verbose)
+        yield from (f"changed: {each.problem}" for each in self.target_defects if each.problem)
         yield from self.difference_lines()
         yield from check_summary.undecided_lines(self.reports)
 
@@ -736,6 +753,8 @@ class CheckRun:
         sampled = [line for it in (self.sampled, self.target_sampled) if it for line in it.lines()]
         yield from () if self.verdict == "holds" else sampled
         if self.verdict == "holds":
+            if caught := len(self.target_defects):
+                sampled.append(f"Seeded defects of the target: {caught} of {caught} caught.")
             yield from check_summary.passed_lines(self.reports, self.expected, sampled)
             yield from (
                 () if has_rows else ("A row for each scope:         malachi-model check -v", "")

@@ -163,6 +163,12 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     if not trace.moves and report.trace is None:
         complain(f"{scope.name}: no walk took a step, so there is none to write")
         return
+    if scope.is_target:
+        from malachi_model.checker.model.network.scope_runs import run_of  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.report.target_runs import save_run  # noqa: PLC0415 - slow to import
+
+        save_run(folder, run_of(model, trace), scope.name, scope.sentence)
+        return
     counterexamples.save_trace(
         folder, SavedTrace(scope.name, scope.sentence, Setup(scope.name), model, scope, trace)
     )

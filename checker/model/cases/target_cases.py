@@ -50,7 +50,7 @@ class Script(NamedTuple):
 def case_of_run(run: Run, heading: Heading, defect: str | None = None) -> TargetCase:
     """Return the case that plays a run again, and expects its breach if it has one."""
     steps = tuple(
-        {"about": wording.line_text(line, message)} | fields(BRIEF.of(Step).encode(line), "a step")
+        {"about": wording.line_text(line, message), **fields(BRIEF.of(Step).encode(line), "step")}
         for line, message in run.lines()
     )
     breaches = run.player.breaches
@@ -147,9 +147,13 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
         case actions.DamageCopy(name, segment_id) if name not in network.stopped:
             return f"{name} has no copy of {segment_name(segment_id)}"
         case _:
-            name = getattr(step, "node", None) or getattr(step, "broker", "")
-            is_stopped = name in network.stopped
-            return f"{name} is stopped" if is_stopped else unknown("node", name, network.nodes)
+            node = (
+                step.broker
+                if isinstance(step, actions.LoseDisk | actions.DamageCopy)
+                else step.node
+            )
+            is_stopped = node in network.stopped
+            return f"{node} is stopped" if is_stopped else unknown("node", node, network.nodes)
 
 
 def _why_not_served(plan: Serve) -> str | None:

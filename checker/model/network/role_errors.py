@@ -50,9 +50,11 @@ def playing(player: Player, who: str) -> Iterator[None]:
 def _first_wrong_result(player: Player) -> tuple[int, RuleError] | None:
     """Play a run again, and return the first step in which a role returns what none may."""
     network = Network(player.network.layout, checked(player.network.roles))
-    actions = [each.action for each in player.played] + [player.current] * bool(player.current)
+    actions = [each.action for each in player.played]
+    if player.current is not None:
+        actions.append(player.current)
     with suppress(Exception):  # the error of the first time, which the caller reports
-        for number, action in enumerate(filter(None, actions), 1):
+        for number, action in enumerate(actions, 1):
             try:
                 network.do(action)
             except RuleError as error:

@@ -17,12 +17,20 @@ from malachi_model.checker.model.network.actions import (
 )
 from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
+from malachi_model.checker.model.network.service import MOST_MESSAGES, ROUND_MS, Serve, Service
 from malachi_model.checker.model.network.transport import Played
 from malachi_model.reference.target.messages import Operation, Produce, Result, Roll
 from malachi_model.reference.target.values import Address, Disk, RequestId, Segment, Settings
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker, RangeId, Record, Sequence, TopicName, VnodeId
+from malachi_model.spec.vocabulary import (
+    Attributes,
+    Broker,
+    RangeId,
+    Record,
+    Sequence,
+    TopicName,
+    VnodeId,
+)
 
 TOPIC = TopicName("t")
 ROOT = RangeId(TOPIC, Sequence(0))
@@ -66,7 +74,9 @@ def batch(value: str, key: bytes | None = b"k") -> Produce:
 def small_layout(brokers: int = 3, racks: str = "", bits: int = 4, **settings: Any) -> Layout:  # noqa: ANN401 - fields of `Settings`
     """Return a cluster with two frontends, two coordinators and the topic t."""
     names = [Broker(f"b{number + 1}") for number in range(brokers)]
-    attributes = Map((name, Map(rack=rack)) for name, rack in zip(names, racks, strict=False))
+    attributes = Map[Broker, Attributes](
+        (name, Map(rack=rack)) for name, rack in zip(names, racks, strict=False)
+    )
     disks = tuple(Disk(name, 0) for name in names)
     told = Settings(disks, attributes=attributes, tokens=TOKENS, **settings)
     return Layout(told, ("f1", "f2"), ("c1", "c2"), (OldTopic(TOPIC, bits),))
@@ -122,7 +132,10 @@ class Stage:
     def deliver(self, **fates: Unpack[Fates]) -> None:
         """Deliver the messages in the order of their sending, until only held ones are left."""
         hold, lose, repeat = fates.get("hold"), fates.get("lose"), fates.get("repeat")
+        last_step = len(self.script) + MOST_MESSAGES
         while due := [each for each in self.network.in_flight if each not in self.held]:
+            if len(self.script) > last_step:
+                raise StageError(f"the nodes are still talking after {MOST_MESSAGES:,} messages")
             if hold is not None and hold(due[0]):
                 self.held.add(due[0])
             elif self.is_cut(due[0]) or (lose is not None and lose(due[0])):

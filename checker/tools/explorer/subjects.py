@@ -229,7 +229,7 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
     """Return whether a link opens a run of the target protocol, which `target_walk` plays."""
     if packed_case:
         return isinstance(parse(unpack(packed_case)), TargetCase)
-    return re.fullmatch(rf"{TARGET}|T\d+", name, re.IGNORECASE) is not None
+    return re.fullmatch(rf"{TARGET}(-.*)?|T\d+", name, re.IGNORECASE) is not None
 
 
 @lru_cache(maxsize=16)

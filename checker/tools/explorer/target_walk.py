@@ -12,20 +12,28 @@ from typing import NamedTuple
 from malachi_model.checker.model.cases import target_cases
 from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
+from malachi_model.checker.model.cases.scope_cases import NO_LAW
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import Step
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.scope_runs import run_of
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.report.target_defects import play_defect
+from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.tools.explorer.links import ExplorerError, checksum, unpack
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice
-from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, refuse_long_run
+from malachi_model.checker.tools.explorer.subjects import (
+    SPECIFIED,
+    TARGET,
+    refuse_long_run,
+    require_scope,
+)
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId
@@ -60,7 +68,7 @@ class TargetSubject:
 
 @lru_cache(maxsize=16)
 def open_target(name: str, packed_case: str) -> TargetSubject:
-    """Return a case of the target, the run of a defect, or the cluster that is called `target`."""
+    """Return a case of the target, the run of a defect, a scope's start, or the free cluster."""
     if packed_case:
         case = parse(unpack(packed_case))
         assert isinstance(case, TargetCase)
@@ -71,6 +79,14 @@ def open_target(name: str, packed_case: str) -> TargetSubject:
     if name.lower() == TARGET:
         layout = small_layout(brokers=4)
         return TargetSubject("The target protocol", wording.layout_text(layout), layout)
+    if name.lower().startswith(TARGET):
+        scope = require_scope(name)
+        model = scope.build()
+        first = run_of(model, trace_of_moves(model, (), NO_LAW))
+        about = f"{scope.sentence}. Here the run may go beyond the bounds of the scope."
+        return TargetSubject(
+            f"Scope {name}", about, first.player.network.layout, recorded=first.script
+        )
     defect = target_defect_named(name)
     if defect is None:
         names = [each.name for each in TARGET_DEFECTS]
@@ -153,9 +169,9 @@ class TargetWalk:
 
     def label_of(self, step: Step) -> str:
         """Return a step that is about to happen in one line."""
-        is_message = isinstance(step, actions.Deliver | actions.Drop)
-        message = self.player.network.in_flight.get(step.id) if is_message else None
-        return wording.line_text(step, message)
+        if isinstance(step, actions.Deliver | actions.Drop):
+            return wording.line_text(step, self.player.network.in_flight.get(step.id))
+        return wording.line_text(step)
 
     def choices(self) -> list[Choice]:
         """Return what can happen next. After a breach, that is nothing."""

@@ -5,6 +5,7 @@ A defect is a mistake in one role's answer to one kind of event. It becomes a st
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
@@ -34,15 +35,12 @@ class Arrangement:
     def play(self, roles: Roles, who: str) -> Run:
         """Play the run up to its first breach. Raises ModelError if a role misbehaves."""
         stage = Stage(self.layout, roles)
-        with playing(stage.player, who):
-            try:
-                self.arrange(stage)
-            except StageError:
-                # These roles do not get into the race, so the rest of it cannot harm them.
-                return Run(stage.player, tuple(stage.script))
+        was_due = False
+        # If these roles do not get into the race, the run ends there without a breach.
+        with playing(stage.player, who), suppress(StageError):
+            self.arrange(stage)
             was_due = stage.end_faults(Serve(0, (TOPIC,)))
-            return Run(stage.player, tuple(stage.script), was_due)
-        return Run(stage.player, tuple(stage.script))
+        return Run(stage.player, tuple(stage.script), was_due)
 
 
 def arranged(**settings: Any) -> Callable[[Callable[[Stage], None]], Arrangement]:  # noqa: ANN401 - of `small_layout`

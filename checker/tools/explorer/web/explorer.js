@@ -128,6 +128,7 @@ function show(screen) {
   notify(screen.notices);
   $("walk").classList.toggle("two", screen.sides.length > 1);
   $("walk").classList.toggle("log", screen.is_log);
+  $("walk").classList.toggle("target", screen.scope === "target");
   fill($("now"), screen.at && make("small", `Step ${screen.at} `), screen.labels[screen.at]);
   $("back").ariaDisabled = String(!screen.at);
   $("forward").ariaDisabled = String(!screen.ahead);
