@@ -277,7 +277,7 @@ class Closed:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """Records that are part of the segment for good. None means: no more are acknowledged."""
+    """Records that are part of the segment for good. If empty, no more are acknowledged."""
 
     request: RequestId
     segment_id: SegmentId
