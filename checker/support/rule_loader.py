@@ -105,18 +105,38 @@ def _allows_none(hint: object) -> bool:
 def _guard_results(module: ModuleType) -> None:
     """Compile again each function that may return None against its type, so that it raises.
 
-    In the unedited reference, these are a few whose `match` has a case for every value.
+    A `match` is trusted to have a case for every value. So the unedited reference keeps its code,
+    and its cached verdicts are the same in every process.
     """
     for function in filter(_may_lack_result, list(_functions(module))):
         old = function.__code__
         tree = _parse_definition(old)
-        for node in ast.walk(tree):
-            if isinstance(node, ast.FunctionDef) and _first_line(node) == old.co_firstlineno:
-                node.body = [*map(_RequireResult().visit, node.body), _raising(node.body[-1])]
+        nodes = (each for each in ast.walk(tree) if isinstance(each, ast.FunctionDef))
+        node = next((each for each in nodes if _first_line(each) == old.co_firstlineno), None)
+        if node is None:
+            continue
+        guard = _RequireResult()
+        body = list(map(guard.visit, node.body))
+        if not (guard.has_replaced or _reaches_end(body)):
+            continue
+        node.body = [*body, _raising(body[-1])]
         compiled = compile(ast.fix_missing_locations(tree), old.co_filename, "exec")
         for code in _nested_code(compiled):
             if (code.co_qualname, code.co_firstlineno) == (old.co_qualname, old.co_firstlineno):
                 function.__code__ = code
+
+
+def _reaches_end(body: Sequence[ast.stmt]) -> bool:
+    """Return whether some statements may end with neither `return` nor `raise`."""
+    match body[-1] if body else None:
+        case ast.Return() | ast.Raise():
+            return False
+        case ast.If() as branch:
+            return _reaches_end(branch.body) or _reaches_end(branch.orelse)
+        case ast.Match() as choice:
+            return any(_reaches_end(each.body) for each in choice.cases)
+        case _:
+            return True
 
 
 def _parse_definition(code: CodeType) -> ast.Module:
@@ -137,9 +157,12 @@ def _first_line(function: ast.FunctionDef) -> int:
 class _RequireResult(ast.NodeTransformer):
     """Replaces `return` and `return None` by a `raise`."""
 
+    has_replaced = False
+
     def visit_Return(self, node: ast.Return) -> ast.stmt:
         """Return the statement that takes the place of a `return`."""
         is_none = node.value is None or ast.unparse(node.value) == "None"
+        self.has_replaced |= is_none
         return _raising(node) if is_none else node
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.stmt:

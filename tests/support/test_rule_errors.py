@@ -2,6 +2,7 @@
 
 import pickle
 import signal
+import subprocess
 import sys
 from contextlib import suppress
 from dataclasses import replace
@@ -56,7 +57,7 @@ def blamed(action):
         ("raise SystemExit", "2: rule raises SystemExit"),
         ("a + 1", "2: rule returns nothing"),
         ("if a: return\n    return a", "2: rule returns nothing"),
-        ("match a:\n        case 0: return a", "2: rule returns nothing"),
+        ("match a:\n        case 1: a + 1", "2: rule returns nothing"),
         ("pass\nimport missing", "3: the import raises ModuleNotFoundError"),
         ("if a", "2: no valid Python"),
     ],
@@ -80,6 +81,24 @@ def test_a_method_and_a_decorated_rule_must_return_their_results_too(load):
 @pytest.mark.parametrize("hint", ["", " -> None", " -> int | None", " -> 'Maybe'", " -> object"])
 def test_a_rule_whose_type_allows_it_may_return_none(load, hint):
     assert load(f"Maybe = int | None\ndef rule(){hint}:\n    return\n").rule() is None
+
+
+@pytest.mark.slow
+def test_the_guards_change_no_function_of_the_reference():
+    """Otherwise a command and a program that imports the checker would not share verdicts."""
+    program = """
+import pkgutil, sys
+from malachi_model import reference
+from malachi_model.checker.support import rule_loader
+for each in pkgutil.walk_packages(reference.__path__, rule_loader.PACKAGE):
+    __import__(each.name)
+modules = [each for name, each in sys.modules.items() if name.startswith(rule_loader.PACKAGE)]
+before = {it: it.__code__ for each in modules for it in rule_loader._functions(each)}
+rule_loader.guard_reference()
+print(len(before) > 200, [each for each, code in before.items() if each.__code__ is not code])
+"""
+
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "True []\n"
 
 
 def test_a_rule_prints_to_standard_error(load, capsys):
