@@ -1,13 +1,8 @@
 """Each branch of the reference is reached by `check` and by random runs alone, or is listed."""
 
-import json
-import tomllib
-from contextlib import contextmanager
 from fnmatch import fnmatchcase
-from pathlib import Path
 
 import pytest
-from coverage import Coverage
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
@@ -18,11 +13,9 @@ from malachi_model.checker.model.sampling.campaign import Sample
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
+from tests.support.branches import LISTED, all_branches_reached, missed_branches
 
 pytestmark = pytest.mark.slow
-
-ROOT = Path(__file__).parents[3]
-LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))
 
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
@@ -44,47 +37,6 @@ WITHIN_A_STEP = {
     *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),
 }
 """These run within another step, such as the last of a write-back, and are not counted."""
-
-
-def unreached(report):
-    """Each branch as `module:function: its line -> the line that it leads to`."""
-    for path, measured in report["files"].items():
-        lines = ["", *(line.strip() for line in Path(path).read_text("utf-8").splitlines())]
-        for name, function in measured["functions"].items():
-            place = f"{Path(path).stem}:{name}"
-            if name and not function["executed_lines"]:
-                yield f"{place}: never called"
-            elif name:
-                for start, end in function["missing_branches"]:
-                    yield f"{place}: {lines[start]} -> {lines[end] if end > 0 else 'no case'}"
-
-
-@contextmanager
-def missed_branches(report):
-    """Yield a list that, after the block, has the branches of the reference that it missed."""
-    measure = Coverage(
-        data_file=None, branch=True, source=[str(ROOT / "reference")], config_file=False
-    )
-    # The documented and the repaired protocol never run the target's roles.
-    measure.set_option("run:omit", [str(ROOT / "reference/target/*")])
-    measure.set_option("run:disable_warnings", ["already-imported"])
-    found = []
-    with measure.collect():
-        yield found
-    measure.json_report(outfile=str(report))
-    found += unreached(json.loads(report.read_text("utf-8")))
-
-
-@contextmanager
-def all_branches_reached(report, listed):
-    """Fail unless the block reaches exactly the branches of the reference that are not listed."""
-    with missed_branches(report) as found:
-        yield
-
-    patterns = [each for entry in listed if entry["reason"] for each in entry["branches"]]
-    unlisted = [one for one in found if not any(fnmatchcase(one, each) for each in patterns)]
-    assert not unlisted, "\n".join(unlisted)
-    assert [each for each in patterns if not any(fnmatchcase(one, each) for one in found)] == []
 
 
 def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path):
