@@ -1,0 +1,470 @@
+"""`Cluster`: the four roles of the target protocol in one process, with a simulated clock."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from typing import Any, Literal, TypeVar, get_args
+
+from malachi_model.checker.library import arguments
+from malachi_model.checker.library.driver import REMEMBERED_STEPS, Driver
+from malachi_model.checker.library.requests import Pending, RequestError
+from malachi_model.checker.model.network import actions
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.wording import envelope_text, layout_text
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.naming import KEYSPACE_BITS_MAX
+from malachi_model.reference.target import messages
+from malachi_model.reference.target.values import Disk, Policy, Segment, Settings
+from malachi_model.spec import commands
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Created, Ok
+from malachi_model.spec.vocabulary import (
+    START,
+    Broker,
+    ConsumeCursor,
+    Cursor,
+    Group,
+    Page,
+    Placement,
+    PolicyName,
+    RangeId,
+    Record,
+    VnodeId,
+)
+
+Answer = TypeVar("Answer")
+MOST_NODES = 100
+"""The most brokers, frontends, coordinators or vnodes that a cluster can have."""
+SPARE_VNODES = 3
+"""How many vnodes can join a cluster later."""
+PAGE = 1_000
+FINAL_READER = "reader"
+
+
+@dataclass(frozen=True, slots=True)
+class InFlight:
+    """A message that has been sent and has not arrived."""
+
+    sender: str
+    to: str
+    message: messages.Message
+    _id: actions.MessageId = field(repr=False)
+
+    def __str__(self) -> str:
+        return envelope_text(self.sender, self.to, self.message)
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """What the judge of client histories says. It is true only if the history passes."""
+
+    outcome: Literal["passed", "failed", "undecided"]
+    report: str
+
+    def __bool__(self) -> bool:
+        return self.outcome == "passed"
+
+    def __str__(self) -> str:
+        return self.report
+
+
+class Cluster:
+    """Brokers `b1`, `b2`, ..., frontends `f1`, ..., vnodes `v1`, ... and coordinators `c1`, ...
+
+    The same seed and the same calls give the same run. A request delivers all messages in flight,
+    and fires timers until it is answered. It raises `RequestError` if it fails or times out. Each
+    takes a `frontend`; by default the seed picks one that is running.
+    """
+
+    def __init__(
+        self,
+        brokers: int = 3,
+        replicas: int = 3,
+        seed: int = 0,
+        *,
+        frontends: int = 2,
+        vnodes: int = 1,
+        coordinators: int = 1,
+        racks: Sequence[str] = (),
+        policy: Policy | None = None,
+        policies: Mapping[str, Policy] | None = None,
+        segment_max_bytes: int = 16 * 1024,
+        segment_max_age_ms: int | None = None,
+        roles: Roles | None = None,
+        check_invariants: bool = False,
+    ) -> None:
+        """Form a cluster.
+
+        `racks` has the attribute `rack` of each broker. `policy` applies to topics that are bound
+        to none of the named `policies`. `roles` replaces step functions. With `check_invariants`,
+        each step is judged, which is slow for long logs, and a breach raises AssertionError.
+        """
+        names = [Broker(name) for name in _names("b", "brokers", brokers)]
+        if racks and len(racks) != len(names):
+            raise ValueError(f"racks has {len(racks)} entries, and there are {len(names)} brokers")
+        first_ring = [VnodeId(name) for name in _names("v", "vnodes", vnodes)]
+        spare = [VnodeId(f"v{vnodes + number + 1}") for number in range(SPARE_VNODES)]
+        if segment_max_age_ms is not None:
+            arguments.integer("segment_max_age_ms", segment_max_age_ms, 1)
+        settings = Settings(
+            first_disks=tuple(Disk(name, 0) for name in names),
+            replicas=arguments.integer("replicas", replicas),
+            attributes=Map(
+                (name, Map(rack=arguments.of_type("a rack", rack, str)))
+                for name, rack in zip(names, racks, strict=False)
+            ),
+            tokens=Map((name, _token(place)) for place, name in enumerate([*first_ring, *spare])),
+            first_ring=frozenset(first_ring),
+            policies=Map(
+                (PolicyName(arguments.of_type("a policy's name", name, str)), _policy(each))
+                for name, each in dict(policies or {}).items()
+            ),
+            default_policy=Policy() if policy is None else _policy(policy),
+            segment_max_bytes=arguments.integer("segment_max_bytes", segment_max_bytes, 1),
+            segment_max_age_ms=segment_max_age_ms,
+        )
+        self._layout = Layout(
+            settings, _names("f", "frontends", frontends), _names("c", "coordinators", coordinators)
+        )
+        self._driver = Driver(
+            self._layout,
+            Roles() if roles is None else arguments.of_type("roles", roles, Roles),
+            arguments.integer("seed", seed),
+            is_judged=arguments.of_type("check_invariants", check_invariants, bool),
+        )
+        self._network = self._driver.network
+
+    def __repr__(self) -> str:
+        return f"<Cluster: {layout_text(self._layout)}>"
+
+    @property
+    def brokers(self) -> tuple[str, ...]:
+        """The names of the brokers."""
+        return self._layout.brokers
+
+    @property
+    def frontends(self) -> tuple[str, ...]:
+        """The names of the frontends."""
+        return self._layout.frontends
+
+    @property
+    def stopped(self) -> frozenset[str]:
+        """The nodes that are not running."""
+        return frozenset(self._network.stopped)
+
+    @property
+    def now(self) -> int:
+        """The simulated time in milliseconds. Each round of timers takes 100."""
+        return self._network.now
+
+    # Producers and consumers.
+
+    def produce(
+        self, topic: str, *values: bytes, key: bytes | None = None, frontend: str | None = None
+    ) -> Placement:
+        """Append one batch, and return its range and its offsets."""
+        name = arguments.topic_name(topic)
+        if not values:
+            raise ValueError("produce needs at least one value")
+        if key is not None:
+            arguments.of_type("key", key, bytes)
+        records = tuple(Record(key, arguments.of_type("a value", each, bytes)) for each in values)
+        return self._ask(messages.Produce(name, records), frontend, Placement)
+
+    def consume(self, topic: str, *, frontend: str | None = None) -> list[Record]:
+        """Read a whole topic as a new consumer, range by range. Each key's records are in order."""
+        return self._read_topic(topic, frontend, "p")
+
+    def read(
+        self,
+        range_id: RangeId,
+        cursor: ConsumeCursor = START,
+        max_records: int = PAGE,
+        *,
+        frontend: str | None = None,
+    ) -> Page:
+        """Read the page after a cursor. A page without records means that it has caught up."""
+        consume = messages.Consume(
+            arguments.range_id(range_id),
+            START if cursor == START else arguments.cursor(cursor),
+            arguments.integer("max_records", max_records, 1),
+        )
+        return self._ask(consume, frontend, Page)
+
+    def commit(
+        self, group: str, range_id: RangeId, cursor: ConsumeCursor, *, frontend: str | None = None
+    ) -> None:
+        """Raise a consumer group's position in a range. A lower cursor changes nothing."""
+        commit = messages.Commit(
+            _group(group), arguments.range_id(range_id), arguments.cursor(cursor)
+        )
+        self._ask(commit, frontend, Ok)
+
+    def committed(
+        self, group: str, range_id: RangeId, *, frontend: str | None = None
+    ) -> Cursor | None:
+        """Return a consumer group's position in a range, or None if it has committed none."""
+        asked = messages.GetCommitted(_group(group), arguments.range_id(range_id))
+        return self._ask(asked, frontend, messages.Committed).cursor
+
+    # Operators.
+
+    def create_topic(self, topic: str, bits: int = 8, *, frontend: str | None = None) -> RangeId:
+        """Create a topic whose keyspace has 2^bits positions, and return its one range."""
+        bits = arguments.integer("bits", bits, 1, KEYSPACE_BITS_MAX)
+        create = commands.CreateTopic(arguments.topic_name(topic), bits)
+        return self._ask(create, frontend, Created).range_ids[0]
+
+    def seal_topic(self, topic: str, *, frontend: str | None = None) -> None:
+        """Let a topic take no more records. It can still be read."""
+        self._ask(commands.SealTopic(arguments.topic_name(topic)), frontend, Ok)
+
+    def delete_topic(self, topic: str, *, frontend: str | None = None) -> None:
+        """Delete a topic. Its name can be used again at once."""
+        self._ask(commands.DeleteTopic(arguments.topic_name(topic)), frontend, Ok)
+
+    def bind_policy(self, topic: str, policy: str | None, *, frontend: str | None = None) -> None:
+        """Bind a topic to one of the cluster's named policies, or with None to its default."""
+        known = sorted(self._layout.settings.policies)
+        name = None if policy is None else PolicyName(arguments.one_of("policy", policy, known))
+        self._ask(commands.BindTopicPolicy(arguments.topic_name(topic), name), frontend, Ok)
+
+    def ranges(self, topic: str, *, frontend: str | None = None) -> list[RangeId]:
+        """Return the ranges that a consumer of the whole topic reads, lowest keys first."""
+        describe = messages.Describe(arguments.topic_name(topic))
+        blocks = dict(self._ask(describe, frontend, messages.Ranges).ranges)
+        ancestors = {parent for block in blocks.values() for parent in block.parents}
+        return sorted(blocks.keys() - ancestors, key=lambda each: blocks[each].key_start)
+
+    def roll(self, topic: str | RangeId, *, frontend: str | None = None) -> None:
+        """Seal the head of each range of a topic, or of one range."""
+        ranges = [topic] if isinstance(topic, RangeId) else self.ranges(topic, frontend=frontend)
+        for each in ranges:
+            self._ask(messages.Roll(arguments.range_id(each)), frontend, Ok)
+
+    def split(self, range_id: RangeId, *, frontend: str | None = None) -> tuple[RangeId, RangeId]:
+        """Split a range, and return its lower and its upper half."""
+        split = commands.SplitRange(arguments.range_id(range_id))
+        lower, upper = self._ask(split, frontend, Created).range_ids
+        return lower, upper
+
+    def merge(self, first: RangeId, second: RangeId, *, frontend: str | None = None) -> RangeId:
+        """Merge the two halves of a range, and return the new range."""
+        merge = commands.MergeRanges(arguments.range_id(first), arguments.range_id(second))
+        return self._ask(merge, frontend, Created).range_ids[0]
+
+    def add_vnode(self, vnode: str, *, frontend: str | None = None) -> None:
+        """Let a vnode join, and take topics from another. Three beyond the first ones can."""
+        name = arguments.one_of("vnode", vnode, sorted(self._layout.settings.tokens))
+        self._ask(messages.AddVnode(VnodeId(name)), frontend, Ok)
+
+    # Faults and time. A fault of a broker hits only its store.
+
+    def stop(self, node: str) -> None:
+        """Crash a node. Its disk stays intact, and the other nodes suspect a stopped broker."""
+        if self._node(node) not in self._network.stopped:
+            self._driver.do(actions.Stop(node))
+
+    def start(self, node: str) -> None:
+        """Start a node that is stopped."""
+        if self._node(node) in self._network.stopped:
+            self._driver.do(actions.Restart(node))
+
+    def lose_disk(self, broker: str) -> None:
+        """Destroy a broker's disk. The broker starts again at once, empty."""
+        self._driver.do(actions.LoseDisk(self._broker(broker)))
+
+    def damage(self, broker: str, topic: str) -> None:
+        """Destroy a running broker's copies of a topic. Its store notices, as by a checksum."""
+        name, topic_name = self._broker(broker), arguments.topic_name(topic)
+        if name in self._network.stopped:
+            raise ValueError(f"{name} is stopped, and would not notice the damage: start it first")
+        for segment_id in sorted(self._network.store_of(name).copies):
+            if segment_id.range_id.topic == topic_name:
+                self._driver.do(actions.DamageCopy(name, segment_id))
+
+    def partition(self, *nodes: str) -> None:
+        """Lose all messages between these nodes and the others. Without nodes, end that."""
+        self._driver.cut_off = frozenset(self._node(each) for each in nodes)
+
+    def advance(self, ms: int) -> None:
+        """Let time pass. No timer fires until `tick`, `settle` or a request that has to wait."""
+        self._driver.do(actions.Elapse(arguments.integer("ms", ms, 0)))
+
+    def set_clock(self, node: str, skew_ms: int) -> None:
+        """Set a node's clock ahead of the true time by so much, or behind it."""
+        self._driver.do(actions.SetClock(self._node(node), arguments.integer("skew_ms", skew_ms)))
+
+    def settle(self) -> None:
+        """Fire timers and deliver messages, until healing is done or cannot go on."""
+        self._driver.settle()
+
+    # One step at a time.
+
+    def submit(self, operation: messages.Operation, *, frontend: str | None = None) -> Pending:
+        """Send a request, and deliver nothing. Operations are in `reference.target.messages`."""
+        if not isinstance(operation, get_args(messages.Operation)):
+            kind = type(operation).__name__
+            raise TypeError(f"operation must be one such as Produce or Roll, not {kind}")
+        arguments.operation(operation)
+        return self._driver.submit(operation, self._frontend(frontend))
+
+    @property
+    def in_flight(self) -> list[InFlight]:
+        """The messages that are under way, oldest first."""
+        return [
+            InFlight(it.sender, it.to, sent, it) for it, sent in self._network.in_flight.items()
+        ]
+
+    def deliver(self, message: InFlight | None = None, *, repeat: bool = False) -> InFlight:
+        """Let one message arrive, by default the oldest. With `repeat`, a duplicate stays."""
+        chosen = self._in_flight(message)
+        self._driver.deliver(chosen._id, is_repeated=repeat)  # noqa: SLF001 - it is this class's
+        return chosen
+
+    def drop(self, message: InFlight | None = None) -> InFlight:
+        """Lose one message, by default the oldest."""
+        chosen = self._in_flight(message)
+        self._driver.do(actions.Drop(chosen._id))  # noqa: SLF001 - it is this class's
+        return chosen
+
+    def tick(self, node: str, suspects: Sequence[str] = ()) -> None:
+        """Fire one node's timer. It suspects these brokers, beside those that it cannot reach."""
+        if self._node(node) in self._network.stopped:
+            raise ValueError(f"{node} is stopped: start it first")
+        if isinstance(suspects, str):
+            raise TypeError(f"suspects must be a list of brokers, as in [{suspects!r}]")
+        falsely = {self._broker(each) for each in suspects}
+        self._driver.do(actions.Fire(node, self._driver.suspects_of(node) | falsely))
+
+    # Looking inside.
+
+    def segments(self, topic: str) -> list[Segment]:
+        """Return the segments that the control plane lists for a topic. No message is sent."""
+        name = arguments.topic_name(topic)
+        logs = [each.logs for each in self._driver.topics() if each.name == name]
+        return [segment for it in logs for key in sorted(it) for segment in it[key].segments]
+
+    def holders(self, segment: Segment) -> list[str]:
+        """Return the listed brokers that hold all of a sealed segment, or the most of a head."""
+        arguments.of_type("segment", segment, Segment)
+        ends = {}
+        for disk in segment.replicas:
+            store = self._network.store_of(self._broker(disk.broker))
+            copy = store.copies.get(segment.id)
+            if store.disk == disk and copy is not None and copy.is_sound:
+                ends[disk.broker] = copy.span.end
+        whole = max(ends.values(), default=0) if segment.seal is None else segment.seal.end
+        return sorted(broker for broker, end in ends.items() if end >= whole)
+
+    def history(self) -> list[dict[str, Any]]:
+        """Return what the clients saw, as the lines of a history for `malachi-model judge`."""
+        from malachi_model.checker.observe.histories.of_network import history_of  # noqa: PLC0415
+
+        events, roots = self._driver.seen_by_clients, self._driver.roots
+        clients = {each.request.client for each in events}
+        final = {client for client in clients if client.startswith(FINAL_READER)}
+        return history_of(events, lambda each: roots.get(each, each), final)
+
+    def judge(self) -> Verdict:
+        """Read every topic to its end, and give the history to the judge of client histories."""
+        from malachi_model.checker.observe.histories import (  # noqa: PLC0415 - slow to import
+            history_judge,
+            history_report,
+            native,
+        )
+
+        for topic in self._driver.topics():
+            if topic.exists:
+                with suppress(RequestError):  # the judge says that the reading did not end
+                    self._read_topic(topic.name, None, FINAL_READER)
+        judged = history_judge.judge_history(native.parse_events(enumerate(self.history(), 1)))
+        report = "\n".join(history_report.report_lines(judged))
+        if judged.anomalies:
+            return Verdict("failed", report)
+        return Verdict("passed" if judged.exit() is Exit.OK else "undecided", report)
+
+    def diagram(self, last: int = 40, form: Literal["mermaid", "svg"] = "mermaid") -> str:
+        """Draw the last steps, at most 2,000, as a sequence diagram."""
+        from malachi_model.checker.report import (  # noqa: PLC0415 - slow to import
+            sequence_diagrams,
+            target_diagrams,
+        )
+
+        count = arguments.integer("last", last, 1, REMEMBERED_STEPS)
+        is_svg = arguments.one_of("form", form, ("mermaid", "svg")) == "svg"
+        scene = target_diagrams.diagram_of_run(self._layout, list(self._driver.steps)[-count:])
+        if is_svg:
+            return sequence_diagrams.sequence_svg(scene, "The last steps of the cluster", ())
+        return sequence_diagrams.sequence_mermaid(scene, ())
+
+    def _ask(
+        self,
+        operation: messages.Operation,
+        frontend: str | None,
+        kind: type[Answer],
+        role: str = "p",
+    ) -> Answer:
+        pending = self._driver.submit(operation, self._frontend(frontend), role)
+        self._driver.wait_for(pending)
+        result = pending.result()
+        assert isinstance(result, kind)
+        return result
+
+    def _read_topic(self, topic: str, frontend: str | None, role: str) -> list[Record]:
+        records: list[Record] = []
+        for range_id in self.ranges(topic, frontend=frontend):
+            page = self._ask(messages.Consume(range_id, START, PAGE), frontend, Page, role)
+            while page.records:
+                records += page.records
+                page = self._ask(
+                    messages.Consume(range_id, page.cursor, PAGE), frontend, Page, role
+                )
+        return records
+
+    def _node(self, name: str) -> str:
+        return arguments.one_of("node", name, self._network.nodes)
+
+    def _broker(self, name: str) -> Broker:
+        return Broker(arguments.one_of("broker", name, self.brokers))
+
+    def _frontend(self, name: str | None) -> str | None:
+        return None if name is None else arguments.one_of("frontend", name, self.frontends)
+
+    def _in_flight(self, message: InFlight | None) -> InFlight:
+        if message is None:
+            oldest = next(iter(self._network.in_flight.items()), None)
+            if oldest is None:
+                raise ValueError("no message is in flight")
+            return InFlight(oldest[0].sender, oldest[0].to, oldest[1], oldest[0])
+        message_id = arguments.of_type("message", message, InFlight)._id  # noqa: SLF001
+        if self._network.in_flight.get(message_id) is not message.message:
+            raise ValueError(f"this message is not in flight: {message}")
+        return message
+
+
+def _names(prefix: str, argument: str, count: int) -> tuple[str, ...]:
+    count = arguments.integer(argument, count, 1, MOST_NODES)
+    return tuple(f"{prefix}{number + 1}" for number in range(count))
+
+
+def _token(place: int) -> int:
+    """Return the token of the nth vnode. With its bits reversed, each halves a longest arc."""
+    return int(f"{place:032b}"[::-1], 2)
+
+
+def _group(name: str) -> Group:
+    return Group(arguments.of_type("group", name, str))
+
+
+def _policy(policy: object) -> Policy:
+    checked = arguments.of_type("a policy", policy, Policy)
+    retention = arguments.of_type("a policy's retention", checked.retention, RetentionPolicy)
+    limits = {"min_domains": checked.min_domains, **asdict(retention)}
+    for name, limit in limits.items():
+        if limit is not None:
+            arguments.integer(name, limit, 0)
+    if checked.spread_by is not None:
+        arguments.one_of("spread_by", checked.spread_by, ("rack",))
+    return checked

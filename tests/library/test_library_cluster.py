@@ -1,0 +1,310 @@
+"""`Cluster`, as a program uses it."""
+
+import pickle
+import subprocess
+import sys
+
+import pytest
+from hypothesis import settings
+from hypothesis.stateful import invariant, run_state_machine_as_test
+
+from malachi_model import Cluster, ClusterMachine, Policy, RequestError, RetentionPolicy, Roles
+from malachi_model.reference.target import store
+from malachi_model.reference.target.messages import Holds, Produce, Replicate, Roll, Served
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, Record
+
+ROOT = RangeId("t", 0)
+
+
+@pytest.fixture
+def cluster():
+    made = Cluster(seed=1, check_invariants=True)
+    made.create_topic("t")
+    return made
+
+
+def values(cluster, **arguments):
+    return [record.value for record in cluster.consume("t", **arguments)]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_disk_may_be_lost_in_turn(seed):
+    cluster = Cluster(brokers=3, replicas=3, seed=seed)
+    cluster.create_topic("t")
+    cluster.produce("t", b"paid", key=b"42")
+
+    for broker in cluster.brokers:
+        cluster.lose_disk(broker)
+        assert broker not in cluster.holders(cluster.segments("t")[0])
+        cluster.settle()
+        assert cluster.holders(cluster.segments("t")[0]) == ["b1", "b2", "b3"]
+
+    assert values(cluster) == [b"paid"]
+    assert cluster.judge()
+
+
+def test_a_seed_decides_the_run():
+    def run(seed):
+        cluster = Cluster(seed=seed)
+        cluster.create_topic("t")
+        cluster.produce("t", b"a")
+        cluster.roll("t")
+        return cluster.diagram(100)
+
+    assert run(1) == run(1) != run(2)
+
+
+def test_reads_and_writes_go_on_with_one_broker_stopped(cluster):
+    cluster.produce("t", b"a")
+    cluster.stop(cluster.segments("t")[0].primary.broker)
+
+    assert cluster.produce("t", b"b", b"c") == Placement(ROOT, 1, 2)
+    assert values(cluster) == [b"a", b"b", b"c"]
+
+
+def test_a_timeout_may_have_taken_effect_and_settle_returns_without_a_majority(cluster):
+    cluster.produce("t", b"a")
+    _, *followers = (disk.broker for disk in cluster.segments("t")[0].replicas)
+    cluster.partition(*followers)
+
+    with pytest.raises(RequestError, match="may have taken effect") as caught:
+        cluster.produce("t", b"b")
+    cluster.settle()
+
+    assert (caught.value.reason, caught.value.may_have_taken_effect) == ("unavailable", True)
+    assert cluster.judge().outcome == "undecided"
+    cluster.partition()
+    assert values(cluster)[0] == b"a"
+
+
+def test_a_refusal_has_had_no_effect(cluster):
+    with pytest.raises(RequestError, match="has had no effect") as caught:
+        cluster.produce("other", b"a")
+
+    copy = pickle.loads(pickle.dumps(caught.value))  # noqa: S301 - our own value
+    assert (copy.reason, copy.may_have_taken_effect) == ("no_such_topic", False)
+
+
+def test_a_stopped_frontend_times_out_and_is_not_chosen(cluster):
+    cluster.stop("f1")
+
+    with pytest.raises(RequestError):
+        cluster.produce("t", b"a", frontend="f1")
+    for _ in range(5):
+        cluster.produce("t", b"b")
+
+    assert values(cluster) == [b"b"] * 5
+
+
+def test_a_consumer_gets_each_record_once_across_splits_merges_and_a_new_vnode(cluster):
+    sent = [b"%d" % number for number in range(12)]
+    for value in sent[:4]:
+        cluster.produce("t", value, key=value)
+    lower, upper = cluster.split(ROOT)
+    for value in sent[4:8]:
+        cluster.produce("t", value, key=value)
+    assert cluster.ranges("t") == [lower, upper]
+    assert sorted(values(cluster)) == sorted(sent[:8])
+    merged = cluster.merge(lower, upper)
+    cluster.add_vnode("v2")
+    for value in sent[8:]:
+        cluster.produce("t", value, key=value)
+    cluster.seal_topic("t")
+
+    assert cluster.ranges("t") == [merged]
+    assert sorted(values(cluster)) == sorted(sent)
+    assert cluster.judge()
+
+
+def test_a_group_goes_on_from_its_position(cluster):
+    cluster.produce("t", b"a", b"b")
+    assert cluster.committed("g", ROOT) is None
+
+    cluster.commit("g", ROOT, cluster.read(ROOT, max_records=1).cursor)
+
+    assert [each.value for each in cluster.read(ROOT, cluster.committed("g", ROOT)).records] == [
+        b"b"
+    ]
+
+
+def test_retention_follows_the_simulated_clock_and_is_told_as_a_skip():
+    cluster = Cluster(policies={"hour": Policy(retention=RetentionPolicy(max_age_ms=3_600_000))})
+    cluster.create_topic("t")
+    cluster.bind_policy("t", "hour")
+    cluster.produce("t", b"a")
+    cluster.roll("t")
+    cluster.settle()
+    assert values(cluster) == [b"a"]
+
+    cluster.advance(3_600_000)
+    cluster.settle()
+
+    assert [(skip.from_offset, skip.offsets) for skip in cluster.read(ROOT).skips] == [(0, 1)]
+
+
+def test_a_topic_that_is_created_again_is_empty(cluster):
+    cluster.produce("t", b"old")
+    assert values(cluster) == [b"old"]
+    cluster.delete_topic("t")
+
+    assert cluster.create_topic("t") == RangeId("t", 1)
+    cluster.produce("t", b"new")
+
+    assert values(cluster) == [b"new"]
+    assert cluster.judge()
+
+
+def test_damage_is_healed_in_another_rack():
+    cluster = Cluster(4, 2, racks="abab", policy=Policy("rack", 2))
+    cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    cluster.roll("t")
+    first, second = cluster.holders(cluster.segments("t")[0])
+    cluster.damage(first, "t")
+    assert cluster.holders(cluster.segments("t")[0]) == [second]
+
+    cluster.settle()
+
+    assert {int(each[1]) % 2 for each in cluster.holders(cluster.segments("t")[0])} == {0, 1}
+
+
+def test_a_batch_is_acknowledged_with_the_first_follower_that_holds_it(cluster):
+    pending = cluster.submit(Produce("t", (Record(None, b"a"),)), frontend="f1")
+    while not isinstance(cluster.in_flight[0].message, Replicate):
+        cluster.deliver()
+    assert "Replicate" in str(cluster.drop())
+    assert not pending.is_done
+
+    delivered = []
+    while not pending.is_done:
+        delivered.append(type(cluster.deliver().message))
+
+    assert delivered.count(Holds) == 1
+    assert pending.result() == Placement(ROOT, 0, 0)
+
+
+def test_a_false_suspicion_closes_the_head(cluster):
+    cluster.produce("t", b"a")
+    for _ in range(2):
+        cluster.tick("c1", suspects=[cluster.segments("t")[0].primary.broker])
+        while cluster.in_flight:
+            cluster.deliver()
+
+    assert cluster.segments("t")[0].seal.end == 1
+
+
+def dropping_the_first_record(state, event):
+    """A store that leaves out the first record of what it serves."""
+    state, sends = store.step(state, event)
+
+    def shortened(message):
+        if not isinstance(message, Served):
+            return message
+        span = message.span
+        return replace(message, span=replace(span, records=span.records[1:] + span.records[-1:]))
+
+    return state, tuple(each._replace(message=shortened(each.message)) for each in sends)
+
+
+def test_both_judges_notice_a_faulty_role():
+    roles = Roles(store=dropping_the_first_record)
+    plain, checked = Cluster(roles=roles), Cluster(roles=roles, check_invariants=True)
+    for cluster in (plain, checked):
+        cluster.create_topic("t")
+        cluster.produce("t", b"a", b"b")
+
+    assert plain.judge().outcome == "failed"
+    assert "lost" in str(plain.judge())
+    with pytest.raises(AssertionError, match="This breaks"):
+        checked.consume("t")
+
+
+def test_a_diagram_keeps_a_users_text_as_text(cluster):
+    cluster.produce("t", b"a", key=b"<script>")
+
+    assert cluster.diagram().startswith("sequenceDiagram")
+    assert "<script>" not in cluster.diagram(form="svg")
+    assert "script" in cluster.diagram(form="svg")
+
+
+WRONG_CALLS = {
+    "value": (TypeError, lambda it: it.produce("t", "text")),
+    "no-value": (ValueError, lambda it: it.produce("t")),
+    "key": (TypeError, lambda it: it.produce("t", b"a", key=42)),
+    "topic": (ValueError, lambda it: it.create_topic("a b")),
+    "bits": (ValueError, lambda it: it.create_topic("u", 33)),
+    "frontend": (ValueError, lambda it: it.roll("t", frontend="f9")),
+    "broker": (ValueError, lambda it: it.lose_disk("f1")),
+    "node": (TypeError, lambda it: it.stop(1)),
+    "range": (TypeError, lambda it: it.read("t")),
+    "cursor": (ValueError, lambda it: it.read(ROOT, Cursor(0, -1))),
+    "max_records": (TypeError, lambda it: it.read(ROOT, max_records=True)),
+    "policy": (ValueError, lambda it: it.bind_policy("t", "unknown")),
+    "time": (ValueError, lambda it: it.advance(-1)),
+    "partition": (ValueError, lambda it: it.partition("b1", "b9")),
+    "operation": (TypeError, lambda it: it.submit("roll")),
+    "field": (TypeError, lambda it: it.submit(Roll("t"))),
+    "nothing-in-flight": (ValueError, lambda it: it.deliver()),
+    "suspects": (TypeError, lambda it: it.tick("c1", "b1")),
+}
+
+
+@pytest.mark.parametrize("name", WRONG_CALLS)
+def test_a_wrong_argument_raises_and_changes_nothing(cluster, name):
+    error, call = WRONG_CALLS[name]
+    untouched = Cluster(seed=1)
+    untouched.create_topic("t")
+
+    with pytest.raises(error):
+        call(cluster)
+
+    for each in (cluster, untouched):
+        each.produce("t", b"a")
+    assert cluster.diagram(100) == untouched.diagram(100)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ({"brokers": 2}, ValueError),
+        ({"brokers": "3"}, TypeError),
+        ({"frontends": 0}, ValueError),
+        ({"racks": ["a"]}, ValueError),
+        ({"policy": "fast"}, TypeError),
+        ({"policy": Policy(retention=RetentionPolicy(max_bytes=-1))}, ValueError),
+    ],
+)
+def test_a_wrong_cluster_is_refused(arguments, error):
+    with pytest.raises(error):
+        Cluster(**arguments)
+
+
+@pytest.mark.slow
+def test_the_library_loads_neither_z3_nor_llvm():
+    program = (
+        "import sys; from malachi_model import *; "
+        "c = Cluster(); c.create_topic('t'); c.produce('t', b'a'); assert c.judge(); "
+        "print(sorted({'z3', 'llvmlite', 'hypothesis'} & set(sys.modules)))"
+    )
+
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+
+    assert done.stdout.strip() == b"[]"
+
+
+@pytest.mark.slow
+def test_the_machine_finds_nothing_in_the_target_protocol():
+    run_state_machine_as_test(ClusterMachine, settings=settings(max_examples=8))
+
+
+@pytest.mark.slow
+def test_the_machine_refutes_an_invariant_of_a_subclass():
+    class Impatient(ClusterMachine):
+        @invariant()
+        def every_segment_has_three_copies(self):
+            for segment in self.cluster.segments(self.topic):
+                assert segment.seal is None or len(self.cluster.holders(segment)) == 3
+
+    with pytest.raises(AssertionError):
+        run_state_machine_as_test(Impatient, settings=settings(phases=["generate"]))
