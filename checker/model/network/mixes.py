@@ -14,6 +14,7 @@ from malachi_model.reference.target.values import Disk, Policy, Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, PolicyName, TopicName, VnodeId
 
+_CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
 NAMES = (TopicName("t"), TopicName("u"))
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""
