@@ -1,6 +1,7 @@
 """The entry point of `malachi-model`; it imports quickly, so even an early Ctrl-C ends cleanly."""
 
 import gc
+import io
 import os
 import sys
 from contextlib import suppress
@@ -9,11 +10,23 @@ USAGE, UNFINISHED = 2, 4
 SYSTEMS = "this program runs on Linux and macOS: on Windows, use WSL or build its Dockerfile"
 
 
+def buffer_stdout() -> None:
+    """Buffer standard output by lines, if `python -u` or PYTHONUNBUFFERED left it unbuffered.
+
+    A signal cuts a write to a full pipe short. Without a buffer, Python drops the rest in silence.
+    """
+    stream = sys.__stdout__
+    if stream is not None and stream is sys.stdout and isinstance(stream.buffer, io.FileIO):
+        buffered = io.BufferedWriter(io.FileIO(stream.fileno(), "w", closefd=False))
+        sys.stdout = io.TextIOWrapper(buffered, stream.encoding, stream.errors, line_buffering=True)
+
+
 def main() -> None:
     """Run the command line, and exit with its exit code."""
     if not hasattr(os, "fork"):
         sys.stderr.write(f"malachi-model: {SYSTEMS}\n")
         sys.exit(USAGE)
+    buffer_stdout()
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.

@@ -171,3 +171,17 @@ def test_an_interrupt_while_the_program_is_loaded_is_told_in_one_line(
 
     assert end.value.code == Exit.UNFINISHED
     assert one_line(capsys.readouterr().err).startswith("malachi-model: interrupted")
+
+
+@pytest.mark.slow
+def test_a_slow_reader_gets_the_whole_report_of_an_unbuffered_python() -> None:
+    """The watchdog's timer interrupts a write that waits for a full pipe."""
+    command = [sys.executable, "-u", "-m", "malachi_model.checker", "scopes", "--format", "json"]
+
+    with subprocess.Popen(command, stdout=PIPE, bufsize=0) as process:
+        report = process.stdout.read(1)
+        time.sleep(0.5)
+        report += process.stdout.read()
+
+    assert len(report) > 1 << 16
+    assert json.loads(report)["scopes"]
