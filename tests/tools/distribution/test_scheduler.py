@@ -160,6 +160,15 @@ def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
     assert report["holes"] or report["departures"]  # without faults, only the edit does harm
 
 
+def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
+    arguments = ("--protocol", "target", "--walks", "3")
+
+    code, report = reported(copy, "simulate", *arguments, *dask.with_two_workers())
+
+    assert (code, report) == reported(copy, "simulate", *arguments)
+    assert report["sampled"]["runs"] == 3
+
+
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option, "--junit", "missing.xml")

@@ -85,7 +85,7 @@ def move_lists_an_unfilled_copy(node: Coordinator, event: Tick) -> Stepped:
 
 
 @seeded(66, Tick, runs.sealed_segment_loses_a_disk, service.healing_finishes)
-def nothing_is_healed(node: Coordinator, event: Tick) -> Stepped:
+def healing_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator fills no copy of a sealed segment."""
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.SendTail))
 
@@ -109,7 +109,7 @@ def age_counts_from_the_opening(node: Coordinator, event: Tick) -> Stepped:
 
 
 @seeded(68, Tick, runs.use_after_expiry, service.no_record_outlives_its_retention)
-def nothing_expires(node: Coordinator, event: Tick) -> Stepped:
+def retention_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-50] A coordinator lets no segment expire."""
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.Expire))
 
