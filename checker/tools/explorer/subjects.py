@@ -31,7 +31,12 @@ from malachi_model.checker.model.findings.findings import FINDINGS, Finding, fin
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.naming import is_scripted, parse_name, rules_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES, repaired_scope, scope_named
+from malachi_model.checker.model.scopes.scopes import (
+    SCOPES,
+    TARGET_SCOPES,
+    repaired_scope,
+    scope_named,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -221,6 +226,7 @@ def catalog() -> Iterator[MenuEntry]:
     from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
 
     yield MenuEntry("Target protocol", TARGET, "Choose each delivery, timer, fault and request.")
+    yield from (MenuEntry("Target protocol", each.name, each.sentence) for each in TARGET_SCOPES)
     yield from (MenuEntry("Target protocol", each.name, each.change) for each in TARGET_DEFECTS)
 
 
