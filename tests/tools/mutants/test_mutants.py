@@ -305,7 +305,7 @@ def test_a_run_says_which_survived_and_the_share_of_each_module(
     said = capsys.readouterr().out
     assert f"{SURVIVES.name}  reference/rolling.py:{SURVIVES.line}" in said
     assert "nobody sees it" in said
-    assert "rolling              1         1       1   50.0%" in said
+    assert "rolling 1 1 1 50.0%" in " ".join(said.split())
     assert "killed: 1 by assertion" in said
 
 
