@@ -37,7 +37,12 @@ def steps_without_messages(trace: Trace) -> list[ShownStep]:
     return [ShownStep(move.label) for move in trace.moves]
 
 
-def _trace_lines(trace: Trace, command: str | None, steps: Sequence[ShownStep]) -> Iterator[str]:
+def _trace_lines(
+    trace: Trace,
+    command: str | None,
+    steps: Sequence[ShownStep],
+    unchanged: Sequence[str] = ("nothing changes",),
+) -> Iterator[str]:
     """Yield each step with its messages and changes, and then the invariant that breaks."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
     width = len(str(len(trace.moves)))
@@ -45,8 +50,7 @@ def _trace_lines(trace: Trace, command: str | None, steps: Sequence[ShownStep]) 
         if trace.loop == number - 1:
             yield "And for ever:"
         yield f"{number:>{width}}. {step.label}"
-        changes = diff_lines(before, after) or ("nothing changes",) * bool(before)
-        for line in (*step.lines(), *changes):
+        for line in (*step.lines(), *(diff_lines(before, after) or unchanged)):
             yield f"{'':>{width}}    {line}"
     if trace.remark:
         yield trace.remark
@@ -75,8 +79,11 @@ def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[Shown
     Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
     """
     steps = steps or replay_steps(scope.build(), trace)
-    shown = format_trace(displayed_trace(scope, trace), steps=steps)
-    told = "\n".join([*first_run_lines(scope, trace), shown])
+    shown = displayed_trace(scope, trace)
+    if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
+        told = "\n".join([*first_run_lines(scope, trace), *_trace_lines(shown, None, steps, ())])
+    else:
+        told = format_trace(shown, steps=steps)
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
     return f"{told}{said}\nSee it again: {command}"

@@ -6,7 +6,7 @@ from typing import Any
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Action, Ask, Deliver
-from malachi_model.checker.model.network.ghosts import CALLS, FACTS, title_of
+from malachi_model.checker.model.network.ghosts import CALLS, FACTS, Facts, title_of
 from malachi_model.checker.model.network.links import Arrival, Happening, NodeRule, Wiring
 from malachi_model.checker.model.network.player import BreachError, Player
 from malachi_model.checker.model.network.random_runs import Run
@@ -102,17 +102,14 @@ def harm_of(model: Model, trace: Trace) -> str:
 
 
 def format_state(state: Mapping[str, Any]) -> Parts:
-    """Return what a reader follows in a state: the copies, the listing and the messages."""
-    if PLAYED in state:
-        return {}
-    shown: dict[str, Any] = {}
+    """Return what a reader follows in a state: the copies and the listings."""
+    shown: dict[str, str | None] = {}
     for name, value in state.items():
         if isinstance(value, Store):
             shown[name] = "; ".join(_copy_text(value, key) for key in sorted(value.copies)) or None
-        elif " -> " in name:
-            shown[name] = frozenset(wording.message_text(message) for message, _ in value)
-    for name, history in sorted(state[FACTS].listings.items()):
-        shown[f"the listing of {name}"] = wording.topic_text(history[-1].topic)
+        elif isinstance(value, Facts):
+            for topic in sorted(value.listings):
+                shown[f"listed in {topic}"] = wording.topic_text(value.listings[topic][-1].topic)
     return shown
 
 
