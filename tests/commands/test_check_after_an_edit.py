@@ -137,6 +137,24 @@ with Searches() as searches:
     assert said == "2\n"
 
 
+def test_the_random_runs_of_both_protocols_are_cached(copy):
+    """A warning on the standard error would say why they are not."""
+    program = """
+from checker.commands.core.random_runs import REPAIRED, TARGET, make_samples
+from checker.model.scopes.parallel_searches import Searches
+samples = [*make_samples(REPAIRED, range(1)), *make_samples(TARGET, range(1))]
+with Searches() as searches:
+    print(len(list(searches.run_all([], 1, samples))))
+"""
+    every = os.environ | copy.variables
+
+    said = subprocess.check_output(
+        [sys.executable, "-c", program], env=every, text=True, stderr=subprocess.STDOUT
+    )
+
+    assert said == "2\n"
+
+
 def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
     program = (
         "from malachi_model.checker.prove.proof_run import *; asked = ProofSetup(1)\n"
