@@ -32,8 +32,6 @@ def missed_branches(report, folder="reference"):
     measure = Coverage(
         data_file=None, branch=True, source=[str(ROOT / folder)], omit=omit, config_file=False
     )
-    # The documented and the repaired protocol never run the target's roles.
-    measure.set_option("run:omit", [str(ROOT / "reference/target/*")])
     measure.set_option("run:disable_warnings", ["already-imported"])
     found = []
     with measure.collect():
