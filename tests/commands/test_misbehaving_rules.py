@@ -138,3 +138,13 @@ def test_nothing_is_recorded_while_an_invariant_is_broken(copy):
     assert done.returncode == Exit.BROKEN
     assert "nothing is recorded" in done.stderr
     assert [each.read_text() for each in records] == before
+
+
+def test_a_role_of_the_target_that_raises_as_a_scope_begins_has_its_run(copy):
+    path = "reference/target/store.py"
+
+    with copy.edited(path, copy.with_first_line(path, "append", "1 / 0")):
+        done = copy.run("check", "target-failover")
+
+    assert done.returncode == Exit.USAGE
+    assert re.search(rf"(?ms){path}:\d+: append .*ZeroDivisionError.*^ +2\. ", done.stderr)

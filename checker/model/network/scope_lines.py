@@ -19,6 +19,9 @@ from malachi_model.checker.model.network.bounds import Bounds, LineError
 from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles, first_nodes
 from malachi_model.checker.model.network.player import BreachError, Player
 from malachi_model.checker.model.network.truth import request_name
+from malachi_model.checker.model.network.wording import action_text, step_text
+from malachi_model.checker.support.errors import FailedRun
+from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target.messages import (
@@ -222,6 +225,8 @@ def _numbers(line: str, word: str, example: str) -> list[int]:
     return [int(each) for each in found.groups()]
 
 
+_CACHE_IGNORES = ("blaming_rules",)  # it only describes an error, which is never cached
+
 MOST_FIRST_STEPS = 10_000
 
 
@@ -233,7 +238,7 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
     """
     parsed = [_first_line(line, reader) for line in lines]
     player = Player(reader.layout, roles)
-    with suppress(BreachError):
+    with suppress(BreachError), blaming_rules(lambda: _run_so_far(player)):
         for line, (action, late, lost) in zip(lines, parsed, strict=True):
             if not player.network.is_possible(action):
                 raise LineError(line, "cannot happen at that point")
@@ -247,6 +252,13 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
             if waiting:
                 raise RuntimeError(f"after {line!r}, the nodes never stop sending messages")
     return player
+
+
+def _run_so_far(player: Player) -> FailedRun:
+    """Return the steps up to the one in which a role has misbehaved."""
+    steps = [step_text(each) for each in player.played]
+    steps += [] if player.current is None else [action_text(player.current)]
+    return FailedRun("the lines that the scope begins with", tuple(steps))
 
 
 def _first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
