@@ -1,17 +1,20 @@
 """Checks the arguments of the library's calls, before a call has changed anything."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import fields
-from typing import TypeVar
+from typing import Any, TypeVar, cast, get_args
 
 from malachi_model.reference.naming import is_topic_name
 from malachi_model.reference.target.messages import Commit, Operation
+from malachi_model.spec.commands import Command
 from malachi_model.spec.vocabulary import (
     START,
     Cursor,
     Offset,
     RangeId,
     Record,
+    Roll,
+    SegmentId,
     Sequence,
     TopicName,
 )
@@ -25,6 +28,32 @@ def of_type(name: str, value: object, kind: type[Value]) -> Value:
         hint = ": encode it first" if kind is bytes and isinstance(value, str) else ""
         raise TypeError(f"{name} must be {kind.__name__}, not {type(value).__name__}{hint}")
     return value
+
+
+def optional(name: str, value: object, kind: type[Value]) -> Value | None:
+    """Return None or a value, or raise TypeError if it has another type."""
+    return None if value is None else of_type(name, value, kind)
+
+
+def function(name: str, value: object) -> None:
+    """Raise TypeError unless a value is None or can be called."""
+    if value is not None and not callable(value):
+        raise TypeError(f"{name} must be a function, not {type(value).__name__}")
+
+
+def many(name: str, values: Iterable[Value]) -> tuple[Value, ...]:
+    """Return the items of a collection, or raise TypeError. A string is no collection here."""
+    given: object = values
+    if isinstance(given, str | bytes) or not isinstance(given, Iterable):
+        raise TypeError(f"{name} must be a list, not {type(given).__name__}")
+    return tuple(values)
+
+
+def pairs(name: str, mapping: object) -> list[tuple[Any, Any]]:
+    """Return the keys and values of a mapping, or raise TypeError."""
+    if not hasattr(mapping, "items"):
+        raise TypeError(f"{name} must be a dict, not {type(mapping).__name__}")
+    return list(mapping.items())
 
 
 def integer(name: str, value: object, least: int | None = None, most: int | None = None) -> int:
@@ -58,8 +87,33 @@ def range_id(value: object) -> RangeId:
     """Return the id of a range, or raise TypeError."""
     if not isinstance(value, RangeId):
         kind = type(value).__name__
-        raise TypeError(f"a range must be a RangeId, not {kind}: take one from ranges(topic)")
+        raise TypeError(f"a range must be a RangeId, not {kind}, such as create_topic returns")
     return RangeId(topic_name(value.topic), Sequence(integer("the range's seq", value.seq, 0)))
+
+
+def segment_id(value: object) -> SegmentId:
+    """Return the id of a segment, or raise TypeError."""
+    given = of_type("a segment's id", value, SegmentId)
+    return SegmentId(range_id(given.range_id), Sequence(integer("the segment's seq", given.seq, 0)))
+
+
+def roll(value: object) -> Roll:
+    """Return a roll, or raise TypeError."""
+    if value is None:
+        raise TypeError("roll is None, as active_roll returns for a range without a head")
+    return of_type("roll", value, Roll)
+
+
+def command(value: object) -> Command:
+    """Return a command of the control plane, or raise TypeError."""
+    if not isinstance(value, get_args(Command)):
+        raise TypeError(f"a command must be one of spec.commands, not {type(value).__name__}")
+    return cast("Command", value)
+
+
+def records(values: Iterable[object]) -> tuple[Record, ...]:
+    """Return the records of a batch, or raise TypeError."""
+    return tuple(map(_record, many("records", values)))
 
 
 def cursor(value: object) -> Cursor:
@@ -81,8 +135,7 @@ def operation(asked: Operation) -> None:
             case "range_id" | "first" | "second":
                 range_id(value)
             case "records":
-                for record in of_type(name, value, tuple):
-                    _record(record)
+                records(of_type(name, value, tuple))
             case "bits" | "max_records":
                 integer(name, value)
             case "cursor":
@@ -93,8 +146,9 @@ def operation(asked: Operation) -> None:
                     of_type(name, value, str)
 
 
-def _record(value: object) -> None:
+def _record(value: object) -> Record:
     record = of_type("a record", value, Record)
     of_type("a record's value", record.value, bytes)
     if record.key is not None:
         of_type("a record's key", record.key, bytes)
+    return record

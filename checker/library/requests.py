@@ -1,6 +1,6 @@
-"""A request to a `Cluster` while it is under way, and the error if it fails."""
+"""A request to a `Cluster` while it is under way, and the error if a request fails."""
 
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 from malachi_model.checker.model.network.wording import operation_text, result_text
 from malachi_model.reference.target.messages import Operation, Result, Unavailable
@@ -12,17 +12,23 @@ class RequestError(Exception):
 
     reason: str
     """The name of the refusal, such as `no_such_topic`. After a timeout it is `unavailable`."""
+    refusal: Refusal
+    """The refusal with its facts, such as the `end_offset` of `Sealed`."""
     may_have_taken_effect: bool
     """If false, the request has certainly had no effect, and never will."""
 
-    def __init__(self, operation: Operation, refusal: Refusal) -> None:
+    def __init__(self, operation: Operation | str, refusal: Refusal) -> None:
         super().__init__(operation, refusal)
         self.reason = refusal.name
+        self.refusal = refusal
         self.may_have_taken_effect = not refusal.is_definite
 
     def __str__(self) -> str:
         operation, refusal = self.args
         effect = "may have taken" if self.may_have_taken_effect else "has had no"
+        if isinstance(operation, str):  # the name of a call of a `Broker`
+            said = " ".join(map(str, (refusal.name, *astuple(refusal))))
+            return f"{operation}: {said}; it {effect} effect"
         return f"{operation_text(operation)}: {result_text(refusal)}; it {effect} effect"
 
 

@@ -5,8 +5,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TypeVar
 
-from hypothesis import strategies
-from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+try:
+    from hypothesis import strategies
+    from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(
+        "ClusterMachine needs Hypothesis: pip install 'malachi-model[hypothesis]'", name=error.name
+    ) from None
 
 from malachi_model.checker.library.cluster import Cluster
 from malachi_model.checker.library.requests import RequestError

@@ -44,6 +44,7 @@ OF_EXTRAS = {
     "site": r"tools\.site\.\w+",
     "pytest": r"conform\.plugin(\.\w+)?|tools\.mutants\.mutant_worker",
     "dask": r"(?!)",
+    "hypothesis": r"library\.stateful",
 }
 """For each extra, the modules of the checker that cannot be imported without it."""
 IMPORTS = """

@@ -1,0 +1,126 @@
+"""`Backend`: the control plane and the stores of one or more `Broker`s, in memory."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from malachi_model.checker.library import arguments
+from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.calls.calls import Mode
+from malachi_model.checker.model.calls.environment import MODES, Environment
+from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, ReadReply, ReplicateReply
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Count,
+    Dispatch,
+    Millis,
+    Offset,
+    PolicyName,
+    Roll,
+    Segment,
+    SegmentId,
+    TopicPolicy,
+)
+
+
+class Backend:
+    """A control plane and stores in memory, which brokers can share. Nothing in it fails.
+
+    To inject a fault, give a `Broker` a function of your own that calls `command`, `replicate` or
+    `read`, or does not.
+    """
+
+    now: int
+    """The time in milliseconds with which the control plane stamps new segments. You set it."""
+
+    def __init__(
+        self, mode: Mode = "raft", policies: Mapping[str, str | None] | None = None
+    ) -> None:
+        """Begin without topics.
+
+        `mode` says what a broker's view is after its command: in `raft`, as in production, its old
+        view with the command applied; in `authoritative`, the newest one. In `memory`, the view of
+        the only broker is the control plane. `policies` has the `spread_by` of each policy name.
+        """
+        arguments.one_of("mode", mode, MODES)
+        defined = Map(
+            (
+                PolicyName(arguments.of_type("a policy's name", name, str)),
+                TopicPolicy(arguments.optional("a policy's spread_by", spread_by, str)),
+            )
+            for name, spread_by in arguments.pairs("policies", policies or {})
+        )
+        self.now = 0
+        self._world = environment.new_backend(mode, policies=defined)
+        self._has_brokers = False
+
+    @property
+    def view(self) -> View:
+        """The control plane's newest state, as a refresh reads it for `Broker.put_cache`."""
+        if self._world.mode == "memory":
+            raise ValueError("in the mode memory, the broker's view is the control plane")
+        return self._world.authority
+
+    def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
+        """Apply a command, and return its sender's new view and the reply: a `command_fun`."""
+        arguments.of_type("view", view, View)
+        call = Environment(self._world, now=Millis(arguments.integer("now", self.now)))
+        after, reply = call.command(view, arguments.command(command))
+        self._world = world = call.world
+        if world.repairs and world.mode == "raft":
+            after = rules_with(world.repairs).bring(world.authority, view, command, reply)
+        return after, reply
+
+    def replicate(self, dispatch: Dispatch) -> ReplicateReply:
+        """Append a batch on all replicas of its segment: a `replicate_fun`."""
+        call = Environment(self._world)
+        reply = call.replicate(arguments.of_type("dispatch", dispatch, Dispatch))
+        self._world = call.world
+        return reply
+
+    def read(self, broker: str, segment_id: SegmentId, offset: int, max_records: int) -> ReadReply:
+        """Read records of a segment: a `read_fun`."""
+        return Environment(self._world).read(
+            Broker(arguments.of_type("broker", broker, str)),
+            arguments.segment_id(segment_id),
+            Offset(arguments.integer("offset", offset, 0)),
+            Count(arguments.integer("max_records", max_records, 0)),
+        )
+
+    def fence(self, roll: Roll) -> tuple[int, int]:
+        """Close the segment of a roll, and return its end offset and its size in bytes."""
+        arguments.roll(roll)
+        self._world, end, size = environment.fence_segment_log(
+            self._world, roll.segment_id, roll.start_offset
+        )
+        return end, size
+
+    def remove(self, segment_id: SegmentId) -> None:
+        """Delete the copies of a segment, as retention does after `Broker.delete_segment`."""
+        world = self._world
+        left = rules_with(world.repairs).remove(world.logs.get(arguments.segment_id(segment_id)))
+        world = environment.drop_segment(world, segment_id)
+        self._world = world if left is None else environment.with_log(world, segment_id, left)
+
+    def _end_of(self, segment_id: SegmentId, segment: Segment) -> Offset:
+        """Return where a segment ends: at its seal, or else where its primary's copy does."""
+        if segment.length is not None:
+            return Offset(segment.start_offset + segment.length)
+        log = self._world.logs.get(segment_id)
+        return segment.start_offset if log is None else log.end
+
+    def _policy(self, name: PolicyName) -> TopicPolicy | None:
+        return self._world.policies.get(name)
+
+    def _admit(self, repairs: frozenset[str]) -> View:
+        """Take on a broker, and return the view that it begins with. The first sets the repairs."""
+        if self._has_brokers and self._world.mode == "memory":
+            raise ValueError("a backend in the mode memory has one broker: share a Backend()")
+        if self._has_brokers and repairs != self._world.repairs:
+            raise ValueError("all brokers of a backend must have the same protocol and repairs")
+        self._has_brokers = True
+        self._world = replace(self._world, repairs=repairs)
+        return self._world.authority

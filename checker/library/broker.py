@@ -1,0 +1,545 @@
+"""`Broker`: the functions of the source document as methods, on the documented rules."""
+
+from collections.abc import Iterable, Mapping
+from typing import Literal, Self, TypeVar
+
+from malachi_model.checker.library import arguments
+from malachi_model.checker.library.backend import Backend
+from malachi_model.checker.library.broker_repairs import repairs_for
+from malachi_model.checker.library.requests import RequestError
+from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.reference import frontend, placing
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, CommandFun, Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec import vocabulary
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    Created,
+    Eof,
+    Failed,
+    Ok,
+    Planned,
+    Produced,
+    ReadFun,
+    Records,
+    Refusal,
+    ReplicateFun,
+    ReplicateReply,
+)
+from malachi_model.spec.vocabulary import (
+    DONE,
+    START,
+    Attributes,
+    ByteSize,
+    ConsumeCursor,
+    Count,
+    Dispatch,
+    Group,
+    HistoryCursor,
+    HistoryPage,
+    Millis,
+    Offset,
+    Page,
+    Placement,
+    PolicyName,
+    RangeId,
+    Record,
+    Roll,
+    Segment,
+    SegmentId,
+    Sequence,
+    TopicName,
+    VnodeId,
+)
+
+Reply = TypeVar("Reply")
+
+
+class Broker:
+    """One frontend of the documented protocol, with the functions of `Malachi.Broker`.
+
+    Where the source returns a new broker, a method changes this one. It returns `x` for
+    `{:ok, x}`, and None for `:ok`, `:none` and `:eof`. For `{:error, reason}` it raises
+    `RequestError`. A name has no question mark.
+    """
+
+    def __init__(
+        self, front: Frontend, backend: Backend, command_fun: CommandFun, repairs: frozenset[str]
+    ) -> None:
+        self._front = front
+        self._backend = backend
+        self._command_fun = command_fun
+        self._rules = rules_with(repairs)
+
+    @classmethod
+    def open(
+        cls,
+        *,
+        brokers: Iterable[str] = ("b1",),
+        replication_factor: int = 1,
+        segment_max_bytes: int = DEFAULT_SEGMENT_MAX_BYTES,
+        command_fun: CommandFun | None = None,
+        dsrsm: View | None = None,
+        spread_by: str | None = None,
+        min_domains: int | None = None,
+        placement_policy: Literal["hard", "soft"] = "hard",
+        broker_attributes: Mapping[str, Mapping[str, str]] | None = None,
+        backend: Backend | None = None,
+        protocol: Literal["documented", "repaired"] = "documented",
+        repairs: Iterable[str] | None = None,
+    ) -> Self:
+        """Open an empty broker, as after a restart.
+
+        Without `backend`, it has stores of its own, and its view is the control plane. `dsrsm` is
+        its first view, by default the backend's newest. `command_fun` takes the place of the
+        backend's control plane. `protocol="repaired"` applies each repair that needs no caller or
+        coordinator, and warns of the others. `repairs` applies only the named ones and those that
+        they need, or raises ValueError.
+        """
+        arguments.optional("dsrsm", dsrsm, View)
+        arguments.function("command_fun", command_fun)
+        arguments.one_of("placement_policy", placement_policy, ("hard", "soft"))
+        backend = arguments.optional("backend", backend, Backend) or Backend("memory")
+        front = frontend.open(
+            brokers=_broker_names(brokers),
+            replication_factor=arguments.integer("replication_factor", replication_factor),
+            segment_max_bytes=ByteSize(arguments.integer("segment_max_bytes", segment_max_bytes)),
+            spread_by=arguments.optional("spread_by", spread_by, str),
+            broker_attributes=_attributes(broker_attributes or {}),
+            min_domains=arguments.optional("min_domains", min_domains, int),
+            placement_policy=placement_policy,
+        )
+        applied = repairs_for(protocol, repairs, has_command_fun=command_fun is not None)
+        newest = backend._admit(applied)  # noqa: SLF001 - only a broker may
+        front = Frontend(front.options, newest if dsrsm is None else dsrsm)
+        return cls(front, backend, command_fun or backend.command, applied)
+
+    def __repr__(self) -> str:
+        repairs = f", repairs {' '.join(sorted(self.repairs))}" if self.repairs else ""
+        return f"<Broker: places on {' '.join(self._front.options.brokers)}{repairs}>"
+
+    @property
+    def backend(self) -> Backend:
+        """The control plane and the stores that it uses unless you pass functions of your own."""
+        return self._backend
+
+    @property
+    def repairs(self) -> frozenset[str]:
+        """The repairs that it applies."""
+        return self._rules.repairs
+
+    @property
+    def state(self) -> Frontend:
+        """Its view, counters, heads and owed rolls, as an immutable value of the reference."""
+        return self._front
+
+    # Topics and ranges.
+
+    def create_topic(self, topic: str, bits: int) -> RangeId:
+        """Create a topic whose keyspace has 2^bits positions, and return its root range."""
+        self._front, reply = self._rules.create_topic(
+            self._front, _topic(topic), arguments.integer("bits", bits), self._command_fun
+        )
+        return _expect("create_topic", reply, Created).range_ids[0]
+
+    def active_range_ids(self, topic: str) -> list[RangeId]:
+        """Return the ranges that tile a topic's keyspace in this broker's view."""
+        return list(self._rules.active_range_ids(self._front, _topic(topic)))
+
+    def metadata(self) -> Metadata:
+        """Return this broker's view of all vnodes, merged into one."""
+        return self._rules.metadata(self._front)
+
+    def split_range(self, range_id: RangeId) -> tuple[RangeId, RangeId]:
+        """Split a range whose head is sealed, and return its lower and its upper half."""
+        self._front, reply = self._rules.split_range(
+            self._front, arguments.range_id(range_id), self._command_fun
+        )
+        lower, upper = _expect("split_range", reply, Created).range_ids
+        return lower, upper
+
+    def merge_ranges(self, first: RangeId, second: RangeId) -> RangeId:
+        """Merge two buddies whose heads are sealed, and return the new range."""
+        self._front, reply = self._rules.merge_ranges(
+            self._front, arguments.range_id(first), arguments.range_id(second), self._command_fun
+        )
+        return _expect("merge_ranges", reply, Created).range_ids[0]
+
+    def delete_segment(self, segment_id: SegmentId) -> None:
+        """Remove a sealed segment from the control plane. `Backend.remove` deletes its copies."""
+        self._front, reply = self._rules.delete_segment(
+            self._front, arguments.segment_id(segment_id), self._command_fun
+        )
+        _expect("delete_segment", reply, Ok)
+
+    # Producing.
+
+    def produce(
+        self, topic: str, records: Iterable[Record], replicate_fun: ReplicateFun | None = None
+    ) -> list[Placement]:
+        """Route records to their ranges, replicate each batch, and return where they are.
+
+        If a batch fails, those of the ranges before it stay.
+        """
+        arguments.function("replicate_fun", replicate_fun)
+        replies: list[ReplicateReply] = []
+
+        def replicate(dispatch: Dispatch) -> ReplicateReply:
+            replies.append((replicate_fun or self._backend.replicate)(dispatch))
+            return replies[-1]
+
+        self._front, reply = self._rules.produce(
+            self._front,
+            _topic(topic),
+            arguments.records(records),
+            replicate,
+            self._command_fun,
+            self._backend._policy,  # noqa: SLF001 - only a broker may
+        )
+        is_partial = any(not isinstance(each, Refusal) for each in replies)
+        return list(_expect("produce", reply, Produced, is_partial=is_partial).placements)
+
+    def produce_plan(
+        self, topic: str, records: Iterable[Record]
+    ) -> tuple[list[Placement], list[Dispatch]]:
+        """Reserve offsets for records, and return them with the batches that you have to send."""
+        self._front, reply = self._rules.produce_plan(
+            self._front,
+            _topic(topic),
+            arguments.records(records),
+            self._command_fun,
+            self._backend._policy,  # noqa: SLF001 - only a broker may
+        )
+        planned = _expect("produce_plan", reply, Planned)
+        return list(planned.placements), list(planned.dispatches)
+
+    def adopt_offsets(self, range_id: RangeId, segment_id: SegmentId, last: int) -> None:
+        """Raise a range's counter past the last offset that the primary of its head assigned."""
+        self._front = self._rules.adopt_offsets(
+            self._front,
+            arguments.range_id(range_id),
+            arguments.segment_id(segment_id),
+            _offset("last", last),
+        )
+
+    # Reading.
+
+    def read(
+        self, range_id: RangeId, offset: int, max_records: int, read_fun: ReadFun | None = None
+    ) -> list[Record] | None:
+        """Read a range's own records from an offset. Past its end, return None."""
+        reply = self._rules.read(
+            self._front,
+            arguments.range_id(range_id),
+            _offset("offset", offset),
+            _page_size(max_records),
+            self._reader(read_fun),
+        )
+        return None if isinstance(reply, Eof) else list(_expect("read", reply, Records).records)
+
+    def read_consume(
+        self,
+        range_id: RangeId,
+        cursor: ConsumeCursor,
+        max_records: int,
+        read_fun: ReadFun | None = None,
+    ) -> Page:
+        """Read the page after a cursor or after `"start"`, beginning with the range's ancestors."""
+        reply = self._rules.read_consume(
+            self._front,
+            arguments.range_id(range_id),
+            _position(cursor),
+            _page_size(max_records),
+            self._reader(read_fun),
+        )
+        return _expect("read_consume", reply, Page)
+
+    def stream_history(
+        self,
+        range_id: RangeId,
+        cursor: HistoryCursor,
+        max_records: int,
+        read_fun: ReadFun | None = None,
+    ) -> HistoryPage:
+        """Read one page of a range's history. The last page has the cursor `"done"`."""
+        reply = self._rules.stream_history(
+            self._front,
+            arguments.range_id(range_id),
+            DONE if cursor == "done" else _position(cursor),
+            _page_size(max_records),
+            self._reader(read_fun),
+        )
+        return _expect("stream_history", reply, HistoryPage)
+
+    def read_history(self, range_id: RangeId, read_fun: ReadFun | None = None) -> list[Record]:
+        """Read all of a range's history."""
+        reply = self._rules.read_history(
+            self._front, arguments.range_id(range_id), self._reader(read_fun)
+        )
+        return list(_expect("read_history", reply, Records).records)
+
+    def commit_offset(
+        self, group: str, topic: str, offsets: Mapping[RangeId, ConsumeCursor]
+    ) -> None:
+        """Record a consumer group's position in each of these ranges."""
+        positions = Map(
+            (arguments.range_id(range_id), _position(cursor))
+            for range_id, cursor in arguments.pairs("offsets", offsets)
+        )
+        self._front, reply = self._rules.commit_offset(
+            self._front, _group(group), _topic(topic), positions, self._command_fun
+        )
+        _expect("commit_offset", reply, Ok)
+
+    def committed_offsets(self, group: str, topic: str) -> dict[RangeId, ConsumeCursor]:
+        """Return a consumer group's positions in this broker's view."""
+        found = self._rules.committed_offsets(self._front, _group(group), _topic(topic))
+        return {range_id: found[range_id] for range_id in sorted(found)}
+
+    # Rolling.
+
+    def active_roll(self, range_id: RangeId) -> Roll | None:
+        """Return the roll that would close a range's head, or None if it has no head."""
+        return self._rules.active_roll(self._front, arguments.range_id(range_id))
+
+    def due_rolls(self) -> list[Roll]:
+        """Return the rolls that this broker owes."""
+        return list(self._rules.due_rolls(self._front))
+
+    def request_rolls(self, segments: Mapping[SegmentId, Segment]) -> None:
+        """Owe a roll for each active one of these segments, taken from `metadata().segments`."""
+        listed = [
+            (arguments.segment_id(segment_id), arguments.of_type("a segment", segment, Segment))
+            for segment_id, segment in arguments.pairs("segments", segments)
+        ]
+        self._front = self._rules.request_rolls(self._front, sorted(listed))
+
+    def fences_to_send(self, now_ms: int, retry_after_ms: int) -> list[Roll]:
+        """Return the owed rolls whose fence is due, and mark them as sent."""
+        self._front, rolls = self._rules.fences_to_send(
+            self._front, _time("now_ms", now_ms), _time("retry_after_ms", retry_after_ms, 0)
+        )
+        return list(rolls)
+
+    def awaiting_fence(
+        self, range_id: RangeId, segment_id: SegmentId, now_ms: int, window_ms: int
+    ) -> bool:
+        """Return whether it sent a segment's fence within the window, and has no answer yet."""
+        return self._rules.is_awaiting_fence(
+            self._front,
+            arguments.range_id(range_id),
+            arguments.segment_id(segment_id),
+            _time("now_ms", now_ms),
+            _time("window_ms", window_ms, 0),
+        )
+
+    def range_awaiting_fence(self, topic: str, now_ms: int, window_ms: int) -> RangeId | None:
+        """Return the lowest range of a topic whose fence it waits for, or None."""
+        return self._rules.range_awaiting_fence(
+            self._front, _topic(topic), _time("now_ms", now_ms), _time("window_ms", window_ms, 0)
+        )
+
+    def forget_fence(self, roll: Roll) -> None:
+        """Stop waiting for a fence that has failed. The roll stays owed."""
+        self._front = self._rules.forget_fence(self._front, arguments.roll(roll))
+
+    def record_fence(self, roll: Roll, end_offset: int, byte_size: int, sealed_at: int) -> None:
+        """Record the answer to a fence, unless the view shows its segment as sealed already."""
+        self._front, reply = self._rules.record_fence(
+            self._front, *_seal(roll, end_offset, byte_size, sealed_at), self._command_fun
+        )
+        _expect("record_fence", reply, Ok)
+
+    def record_seal(self, roll: Roll, end_offset: int, byte_size: int, sealed_at: int) -> None:
+        """Seal a segment at the end and the size that its fence has answered."""
+        self._front, reply = self._rules.record_seal(
+            self._front, *_seal(roll, end_offset, byte_size, sealed_at), self._command_fun
+        )
+        _expect("record_seal", reply, Ok)
+
+    def forget_sealed(self, range_id: RangeId, segment_id: SegmentId, end_offset: int) -> None:
+        """Drop a head that has refused a batch as sealed, and go on at its end."""
+        self._front = self._rules.forget_sealed(
+            self._front,
+            arguments.range_id(range_id),
+            arguments.segment_id(segment_id),
+            _offset("end_offset", end_offset),
+        )
+
+    # Refreshing and recovering.
+
+    def put_cache(self, dsrsm: View, unreachable: Iterable[str] = ()) -> None:
+        """Replace the view, as by `Backend.view`, but keep what it has of unreachable vnodes."""
+        vnodes = [
+            VnodeId(arguments.of_type("a vnode", each, str))
+            for each in arguments.many("unreachable", unreachable)
+        ]
+        view = arguments.of_type("dsrsm", dsrsm, View)
+        self._front = self._rules.put_cache(self._front, view, vnodes)
+
+    def drop_stale_active_segments(self) -> None:
+        """Drop the cached heads and the owed rolls that the view shows to be outdated."""
+        self._front = self._rules.drop_stale_active_segments(self._front)
+
+    def journal(self) -> None:
+        """Turn on the journal of commands."""
+        self._front = self._rules.journal(self._front)
+
+    def take_journal(self) -> list[Command]:
+        """Return the commands that changed the view since the last call, oldest first."""
+        commands, self._front = self._rules.take_journal(self._front)
+        return list(commands)
+
+    def replay_journal(self, commands: Iterable[Command]) -> None:
+        """Apply commands to the view alone, and ignore their replies."""
+        self._front = self._rules.replay_journal(self._front, _commands(commands))
+
+    def seed_range_state(self, range_id: RangeId, next_offset: int, min_seq: int) -> None:
+        """Raise a range's counter and its lowest free segment number, as after a restart."""
+        self._front = self._rules.seed_range_state(
+            self._front,
+            arguments.range_id(range_id),
+            _offset("next_offset", next_offset),
+            Sequence(arguments.integer("min_seq", min_seq, 0)),
+        )
+
+    def seed_unrecovered_range(self, range_id: RangeId, min_seq: int) -> None:
+        """Note that a range's end could not be learned. Its consumers get an error until it is."""
+        self._front = self._rules.seed_unrecovered_range(
+            self._front,
+            arguments.range_id(range_id),
+            Sequence(arguments.integer("min_seq", min_seq, 0)),
+        )
+
+    def recover(self) -> None:
+        """Seed each range from its last listed segment, as the source's caller does at a restart.
+
+        It asks the backend's stores where a head ends. This is the only call that the source lacks.
+        """
+        ends = tuple(
+            (segment_id, self._backend._end_of(segment_id, segment))  # noqa: SLF001 - only a broker may
+            for segment_id, segment in self._rules.last_segments(self.metadata())
+        )
+        self._front = self._rules.recover(self._front, ends)
+
+    def unrecovered(self, range_id: RangeId) -> bool:
+        """Return whether a range waits for a recovery that learns its end."""
+        return self._rules.is_unrecovered(self._front, arguments.range_id(range_id))
+
+    # Healing and placement.
+
+    def apply_heal(self, commands: Iterable[Command]) -> None:
+        """Send the commands of healing or failover, and ignore their replies."""
+        self._front = self._rules.apply_heal(self._front, _commands(commands), self._command_fun)
+
+    def apply_heal_reply(self, commands: Iterable[Command]) -> None:
+        """Send all commands as `apply_heal` does, and then raise the first refusal."""
+        sent = _commands(commands)
+        self._front, reply = self._rules.apply_heal_reply(self._front, sent, self._command_fun)
+        _expect("apply_heal_reply", reply, Ok, is_partial=len(sent) > 1)
+
+    def set_brokers(self, brokers: Iterable[str]) -> None:
+        """Replace the brokers on which new segments are placed."""
+        front = self._rules.set_brokers(self._front, _broker_names(brokers))
+        if isinstance(front, Refusal):
+            raise ValueError(f"brokers is empty: {front.reason}")  # noqa: TRY004 - it is a value
+        self._front = front
+
+    def set_broker_attributes(self, attributes: Mapping[str, Mapping[str, str]]) -> None:
+        """Replace the attributes of the brokers, such as `{"b1": {"rack": "a"}}`."""
+        self._front = self._rules.set_broker_attributes(self._front, _attributes(attributes))
+
+    def domain_violations(self, metadata: Metadata | None = None) -> dict[str, int]:
+        """Count each topic's segments that span too few domains, in `metadata` or in the view."""
+        over = arguments.optional("metadata", metadata, Metadata)
+        return dict(sorted(placing.domain_violations(self._front, over).items()))
+
+    def bind_topic_policy(self, topic: str, policy_name: str | None) -> None:
+        """Bind a topic to the name of a policy, or unbind it with None."""
+        name = None if policy_name is None else _policy_name(policy_name)
+        self._front, reply = self._rules.bind_topic_policy(
+            self._front, _topic(topic), name, self._command_fun
+        )
+        _expect("bind_topic_policy", reply, Ok)
+
+    def topic_policy_name(self, topic: str) -> str | None:
+        """Return the name of a topic's policy, or None if it is bound to none."""
+        reply = self._rules.topic_policy_name(self._front, _topic(topic))
+        return None if reply is None else _expect("topic_policy_name", reply, str)
+
+    def topics_bound_to(self, policy_name: str) -> list[str]:
+        """Return the topics that are bound to a policy, sorted."""
+        return list(self._rules.topics_bound_to(self._front, _policy_name(policy_name)))
+
+    def _reader(self, read_fun: ReadFun | None) -> ReadFun:
+        arguments.function("read_fun", read_fun)
+        return read_fun or self._backend.read
+
+
+def _expect(call: str, reply: object, kind: type[Reply], *, is_partial: bool = False) -> Reply:
+    """Return a reply of this kind, or raise RequestError. `is_partial`: some of it took effect."""
+    if isinstance(reply, kind):
+        return reply
+    error = RequestError(call, reply if isinstance(reply, Refusal) else Failed(repr(reply)))
+    error.may_have_taken_effect |= is_partial
+    raise error
+
+
+def _topic(name: str) -> TopicName:
+    """Return any string as a topic's name: the rules decide which ones are valid."""
+    return TopicName(arguments.of_type("topic", name, str))
+
+
+def _group(name: str) -> Group:
+    return Group(arguments.of_type("group", name, str))
+
+
+def _policy_name(name: str) -> PolicyName:
+    return PolicyName(arguments.of_type("policy_name", name, str))
+
+
+def _offset(name: str, value: int) -> Offset:
+    return Offset(arguments.integer(name, value, 0))
+
+
+def _time(name: str, value: int, least: int | None = None) -> Millis:
+    return Millis(arguments.integer(name, value, least))
+
+
+def _page_size(value: int) -> Count:
+    return Count(arguments.integer("max_records", value, 1))
+
+
+def _position(cursor: object) -> ConsumeCursor:
+    return START if cursor == START else arguments.cursor(cursor)
+
+
+def _commands(commands: Iterable[Command]) -> list[Command]:
+    return [arguments.command(each) for each in arguments.many("commands", commands)]
+
+
+def _seal(roll: Roll, end: int, size: int, at: int) -> tuple[Roll, Offset, ByteSize, Millis]:
+    byte_size = ByteSize(arguments.integer("byte_size", size, 0))
+    return arguments.roll(roll), _offset("end_offset", end), byte_size, _time("sealed_at", at, 0)
+
+
+def _broker_names(brokers: Iterable[object]) -> list[vocabulary.Broker]:
+    return [
+        vocabulary.Broker(arguments.of_type("a broker", each, str))
+        for each in arguments.many("brokers", brokers)
+    ]
+
+
+def _attributes(given: object) -> Map[vocabulary.Broker, Attributes]:
+    return Map(
+        (
+            vocabulary.Broker(arguments.of_type("a broker", broker, str)),
+            Map(
+                (arguments.of_type("an attribute", name, str), arguments.of_type(name, value, str))
+                for name, value in arguments.pairs("a broker's attributes", attributes)
+            ),
+        )
+        for broker, attributes in arguments.pairs("attributes", given)
+    )

@@ -1,0 +1,252 @@
+"""`Broker` and its `Backend`, as a program uses them."""
+
+import pickle
+from inspect import signature
+from pathlib import Path
+
+import pytest
+
+from malachi_model import Backend, Broker, Record, RequestError
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.spec.commands import CreateTopic, SetSegmentReplicas
+from malachi_model.spec.replies import Appended, Failed, Sealed
+from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, SegmentId
+
+LISTED = Path(__file__).parents[1] / "data" / "source_functions.txt"
+ROOT = RangeId("t", 0)
+HEAD = SegmentId(ROOT, 0)
+A, B = Record(b"a", b"A"), Record(b"b", b"B")
+
+
+def opened(**options):
+    broker = Broker.open(**options)
+    broker.create_topic("t", 4)
+    return broker
+
+
+def seal(broker, range_id=ROOT):
+    roll = broker.active_roll(range_id)
+    broker.record_seal(roll, *broker.backend.fence(roll), 0)
+
+
+def values(records):
+    return [record.value for record in records]
+
+
+def test_it_has_each_function_of_the_source_with_its_arguments():
+    listed = [line.split("/") for line in LISTED.read_text("utf-8").splitlines()[1:]]
+    methods = {name for name in dir(Broker) if name[0] != "_" and callable(getattr(Broker, name))}
+
+    assert len(listed) == 43
+    assert methods == {name.removesuffix("?") for name, _ in listed} | {"recover"}
+    for name, arity in listed:
+        if name != "open":
+            signature(getattr(Broker, name.removesuffix("?"))).bind(*range(int(arity)))
+
+
+def test_it_opens_with_the_defaults_of_the_source():
+    options = Broker.open().state.options
+
+    assert len(options.brokers) == options.replication_factor == 1
+    assert options.segment_max_bytes == 64 * 1024 * 1024
+
+
+def test_records_are_read_across_a_split_and_a_merge():
+    broker = opened()
+    assert broker.produce("t", [A, B]) == [Placement(ROOT, 0, 1)]
+    assert (values(broker.read(ROOT, 1, 9)), broker.read(ROOT, 2, 9)) == ([b"B"], None)
+    seal(broker)
+    halves = broker.split_range(ROOT)
+    assert broker.active_range_ids("t") == list(halves)
+    merged = broker.merge_ranges(*halves)
+
+    page = broker.read_consume(merged, "start", 9)
+    broker.commit_offset("g", "t", {merged: page.cursor})
+
+    assert values(page.records) == values(broker.read_history(merged)) == [b"A", b"B"]
+    assert values(broker.stream_history(merged, "start", 1).records) == [b"A"]
+    assert broker.stream_history(merged, "done", 1).cursor == "done"
+    assert broker.committed_offsets("g", "t") == {merged: page.cursor}
+
+
+def test_a_full_segment_is_fenced_and_sealed():
+    broker = opened(segment_max_bytes=1)
+    _, (dispatch,) = broker.produce_plan("t", [A])
+    assert broker.backend.replicate(dispatch) == Appended(0)
+    broker.adopt_offsets(ROOT, HEAD, 0)
+
+    (roll,) = broker.fences_to_send(100, 10)
+    assert broker.awaiting_fence(ROOT, HEAD, 109, 10)
+    assert broker.range_awaiting_fence("t", 109, 10) == ROOT
+    broker.forget_fence(roll)
+    assert (broker.awaiting_fence(ROOT, HEAD, 109, 10), len(broker.due_rolls())) == (False, 1)
+    broker.record_fence(roll, *broker.backend.fence(roll), 7)
+
+    segment = broker.metadata().segments[HEAD]
+    assert (segment.length, segment.sealed_at, broker.due_rolls()) == (1, 7, [])
+
+
+def test_two_brokers_share_a_control_plane_and_stores():
+    backend = Backend()
+    second = Broker.open(backend=backend)
+    first = opened(backend=backend)
+    backend.now = 5
+    first.produce("t", [A])
+    assert second.active_range_ids("t") == []
+
+    second.put_cache(backend.view)
+    assert second.metadata().segments[HEAD].opened_at == 5
+    second.request_rolls(second.metadata().segments)
+    (roll,) = second.due_rolls()
+    second.record_fence(roll, *backend.fence(roll), 0)
+    with pytest.raises(RequestError, match="produce: sealed 1; it has had no effect") as raised:
+        first.produce("t", [B])
+    assert pickle.loads(pickle.dumps(raised.value)).refusal == Sealed(1)  # noqa: S301
+    first.forget_sealed(ROOT, HEAD, 1)
+    first.put_cache(backend.view)
+    first.drop_stale_active_segments()
+
+    assert first.produce("t", [B]) == [Placement(ROOT, 1, 1)]
+    assert values(first.read_history(ROOT)) == [b"A", b"B"]
+
+
+def test_a_journal_carries_commands_over_an_older_read():
+    backend = Backend()
+    broker, older = Broker.open(backend=backend), backend.view
+    broker.journal()
+    broker.create_topic("t", 4)
+
+    commands = broker.take_journal()
+    broker.put_cache(older)
+    assert broker.active_range_ids("t") == []
+    broker.replay_journal(commands)
+
+    assert (commands, broker.active_range_ids("t")) == ([CreateTopic("t", 4)], [ROOT])
+
+
+def test_a_restarted_broker_serves_once_it_has_recovered():
+    backend = Backend()
+    opened(backend=backend).produce("t", [A])
+    broker = Broker.open(backend=backend)
+
+    broker.seed_unrecovered_range(ROOT, 1)
+    assert broker.unrecovered(ROOT)
+    with pytest.raises(RequestError, match="metadata_unavailable"):
+        broker.read_consume(ROOT, "start", 9)
+    broker.recover()
+
+    assert values(broker.read_consume(ROOT, "start", 9).records) == [b"A"]
+
+
+def test_a_seeded_counter_never_falls():
+    broker = opened()
+
+    broker.seed_range_state(ROOT, 5, 2)
+    broker.seed_range_state(ROOT, 3, 1)
+
+    assert (broker.state.offsets[ROOT], broker.state.sequences[ROOT]) == (5, 2)
+
+
+def test_placement_follows_brokers_attributes_and_policies():
+    backend = Backend(policies={"wide": "rack"})
+    soft = {"spread_by": "zone", "min_domains": 2, "placement_policy": "soft"}
+    broker = opened(backend=backend, replication_factor=2, **soft)
+    racks = {"x": "1", "y": "1", "z": "2"}
+    broker.set_brokers(racks)
+    broker.set_broker_attributes({name: {"rack": it, "zone": "0"} for name, it in racks.items()})
+    broker.bind_topic_policy("t", "wide")
+    broker.produce("t", [A])
+
+    assert {racks[each] for each in broker.metadata().segments[HEAD].replica_set} == {"1", "2"}
+    assert (broker.topic_policy_name("t"), broker.topics_bound_to("wide")) == ("wide", ["t"])
+    assert broker.domain_violations() == broker.domain_violations(broker.metadata()) == {"t": 1}
+    broker.apply_heal([SetSegmentReplicas(HEAD, ("x",))])
+    assert broker.active_roll(ROOT).primary == "x"
+    with pytest.raises(RequestError, match="no_such_segment; it may have taken effect"):
+        broker.apply_heal_reply(
+            [SetSegmentReplicas(it, ("y",)) for it in (SegmentId(ROOT, 9), HEAD)]
+        )
+    assert broker.active_roll(ROOT).primary == "y"
+
+
+def test_the_callers_functions_take_the_place_of_the_backend():
+    sent, backend = [], Backend()
+
+    def command_fun(view, command):
+        sent.append(command.tag)
+        return backend.command(view, command)
+
+    broker = opened(command_fun=command_fun)
+    assert broker.produce("t", [A], backend.replicate) == [Placement(ROOT, 0, 0)]
+
+    assert sent == ["create_topic", "register_segment"]
+    assert values(broker.read(ROOT, 0, 9, backend.read)) == [b"A"]
+    with pytest.raises(RequestError, match="failed timeout; it may have taken effect"):
+        broker.produce("t", [B], lambda _: Failed("timeout"))
+
+
+def test_a_produce_that_fails_in_its_second_range_may_have_taken_effect():
+    broker = opened()
+    broker.split_range(ROOT)
+    replies = iter([Appended(0), Sealed(0)])
+
+    with pytest.raises(RequestError, match="sealed 0; it may have taken effect"):
+        broker.produce("t", [A, B], lambda _: next(replies))
+
+
+def offset_after_expiry(**options):
+    backend = Backend()
+    broker = opened(backend=backend, **options)
+    broker.produce("t", [A])
+    seal(broker)
+    broker.delete_segment(HEAD)
+    backend.remove(HEAD)
+    restarted = Broker.open(backend=backend, **options)
+    restarted.recover()
+    return restarted.produce("t", [B])[0].first
+
+
+def test_a_repair_closes_its_hole():
+    assert offset_after_expiry() == 0
+    assert offset_after_expiry(repairs=["keep-edge"]) == 1
+
+
+def test_the_repaired_protocol_applies_each_repair_or_says_that_it_cannot():
+    with pytest.warns(UserWarning, match="cannot apply") as warned:
+        applied = Broker.open(protocol="repaired").repairs
+    with pytest.warns(UserWarning, match="cannot apply"):
+        assert offset_after_expiry(protocol="repaired") == 1
+
+    assert {name for name in REPAIRS if name not in str(warned[0].message)} == applied
+    assert warned[0].filename == __file__
+
+
+WRONG = {
+    "topic must be str": lambda it: it.create_topic(b"u", 4),
+    "records must be a list": lambda it: it.produce("t", A),
+    "a record must be Record": lambda it: it.produce("t", [A, b"x"]),
+    "replicate_fun must be a function": lambda it: it.produce("t", [A], 3),
+    "must be a RangeId": lambda it: it.read("t", 0, 1),
+    "max_records is 0": lambda it: it.read_consume(ROOT, Cursor(0, 0), 0),
+    "roll is None": lambda it: it.record_seal(it.active_roll(ROOT), 0, 0, 0),
+    "brokers must be a list": lambda it: it.set_brokers("b1"),
+    "brokers is empty": lambda it: it.set_brokers([]),
+    "offsets must be a dict": lambda it: it.commit_offset("g", "t", [ROOT]),
+    "a command must be": lambda it: it.apply_heal([CreateTopic("u", 1), "x"]),
+    "the same protocol": lambda it: Broker.open(backend=it.backend, repairs=["keep-edge"]),
+    "has one broker": lambda _: Broker.open(backend=Broker.open().backend),
+    "protocol is 'target'": lambda _: Broker.open(protocol="target"),
+    "cannot apply the repair write-back": lambda _: Broker.open(repairs=["write-back"]),
+    "your command_fun": lambda _: Broker.open(repairs=["keep-edge"], command_fun=print),
+}
+
+
+@pytest.mark.parametrize("cause", WRONG)
+def test_a_wrong_argument_raises_and_changes_nothing(cause):
+    broker = opened(backend=Backend())
+    before = broker.state, broker.backend.view
+
+    with pytest.raises((TypeError, ValueError), match=cause):
+        WRONG[cause](broker)
+
+    assert (broker.state, broker.backend.view) == before
