@@ -7,6 +7,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import get_args
 
+from malachi_model.checker.model.network.guarantees import sentence_of
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.report.citations import CITED, first_paragraph
@@ -67,6 +68,7 @@ def message_rows() -> list[tuple[str, ...]]:
                 ", ".join(receivers),
                 fields_of(kind),
                 first_paragraph(inspect.getdoc(kind)),
+                sentence_of(kind) or "",
             )
         )
     return rows
@@ -91,7 +93,8 @@ def with_table(text: str, heading: tuple[str, ...], rows: list[tuple[str, ...]])
 def current_chapter() -> str:
     """Return the chapter, with its derived tables as the code has them now."""
     text = CHAPTER.read_text("utf-8")
-    text = with_table(text, ("message", "from", "to", "fields", "meaning"), message_rows())
+    columns = ("message", "from", "to", "fields", "meaning", "guarantee")
+    text = with_table(text, columns, message_rows())
     for kind, invariants in (("safety", SAFETY_INVARIANTS), ("service", SERVICE_INVARIANTS)):
         heading = (f"{kind} invariant", "what holds", "clauses")
         text = with_table(text, heading, invariant_rows(invariants))

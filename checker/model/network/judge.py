@@ -7,6 +7,10 @@ from malachi_model.checker.model.network.actions import Ask, Fire
 from malachi_model.checker.model.network.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
 from malachi_model.checker.model.network.listing_invariants import LISTING_INVARIANTS, latest_change
+from malachi_model.checker.model.network.message_judge import (
+    RunHistory,
+    each_message_keeps_its_guarantee,
+)
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import (
     Breach,
@@ -44,7 +48,7 @@ def breaches_of(
 class Judge:
     """Keeps the truth about a network up to date, from its first step on."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: Network, *, judges_messages: bool = False) -> None:
         self.network = network
         self.stores = {broker: network.store_of(broker) for broker in network.layout.brokers}
         self.listings: dict[TopicName, list[Listing]] = {
@@ -58,6 +62,8 @@ class Judge:
         settings = network.layout.settings
         self.truth = Truth(settings, self.stores, self.listings, self.written, self.calls)
         self.truth.joined = settings.first_ring
+        self.history = RunHistory(network, self.truth) if judges_messages else None
+        """What the guarantees of messages are about. None if they are not judged."""
 
     def observe(self, played: Played) -> list[Breach]:
         """Take note of the step that the network has just taken, and return its breaches."""
@@ -71,6 +77,11 @@ class Judge:
         for _, message in played.sent:
             if isinstance(message, Response):
                 breaches += self._answered(message)
+        if self.history is not None:
+            self.history.observe(played)
+            harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
+            name = each_message_keeps_its_guarantee.__name__
+            breaches += [Breach(name, harm) for harm in harms if harm is not None][:1]
         return breaches
 
     def _node_changed(self, played: Played, name: Address) -> Iterable[Breach]:

@@ -19,9 +19,11 @@ class BreachError(Exception):
 class Player:
     """Plays actions on a network, and judges each step."""
 
-    def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
+    def __init__(
+        self, layout: Layout, roles: Roles = Roles(), *, judges_messages: bool = False
+    ) -> None:
         self.network = Network(layout, roles)
-        self.judge = Judge(self.network)
+        self.judge = Judge(self.network, judges_messages=judges_messages)
         self.truth = self.judge.truth
         self.races = Races(self.network, self.truth)
         self.played: list[Played] = []

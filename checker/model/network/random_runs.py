@@ -18,6 +18,8 @@ _CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
 
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
+MESSAGES_EVERY = 32
+"""One seed in so many has the messages of its run judged too, which triples its time."""
 
 
 Line = tuple[Action | Serve, Message | None]
@@ -54,7 +56,23 @@ def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     drawer = Drawer(dice, Player(draw_layout(dice, focus), roles), draw_mix(dice, focus))
     with playing(drawer.player, f"the random run of seed {seed}"):
         drawer.play()
-    return Run(drawer.player, tuple(drawer.script), drawer.was_due)
+    run = Run(drawer.player, tuple(drawer.script), drawer.was_due)
+    return with_messages_judged(run) if seed % MESSAGES_EVERY == 0 else run
+
+
+def with_messages_judged(run: Run) -> Run:
+    """Return a run up to its first message that breaks a guarantee, or else as it is.
+
+    A run that has broken another invariant stays as it is, because that one names the harm.
+    """
+    if run.broken:
+        return run
+    network = run.player.network
+    player = Player(network.layout, network.roles, judges_messages=True)
+    with playing(player, "the run whose messages are judged"):
+        for played in run.player.played:
+            player.do(played.action)
+    return Run(player, tuple(each.action for each in player.played)) if player.breaches else run
 
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
@@ -108,7 +126,8 @@ def _sizes(length: int) -> Iterator[int]:
 
 def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Line]]:
     """Play those lines that can still happen, and return the run with them."""
-    player = Player(original.network.layout, original.network.roles)
+    network, judges_messages = original.network, original.judge.history is not None
+    player = Player(network.layout, network.roles, judges_messages=judges_messages)
     kept: list[Line] = []
     with playing(player, "a shorter form of the run"):
         for line, message in lines:

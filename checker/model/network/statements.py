@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
@@ -29,4 +30,6 @@ def statement_in(function: Callable[..., object]) -> Statement:
 
 def statement_of(invariant: str) -> Statement:
     """Return the clause and the sentence of an invariant."""
+    if invariant == each_message_keeps_its_guarantee.__name__:
+        return statement_in(each_message_keeps_its_guarantee)
     return statement_in(INVARIANTS[invariant])

@@ -1,0 +1,355 @@
+"""What each kind of message guarantees, from when it is sent and for ever.
+
+The proof assumes the guarantee of the message that a step receives, and shows those of the messages
+that it sends. The random runs check the same functions. Their docstrings are the sentences in the
+table of messages of `spec/target.md`.
+"""
+
+from collections.abc import Callable, Mapping
+from itertools import pairwise
+from typing import Any
+
+from malachi_model.checker.model.network.history import (
+    History,
+    SegmentHistory,
+    is_among,
+    majority,
+    same_broker,
+    same_disk,
+    same_disks,
+)
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_of,
+    any_of,
+    ascending,
+    equal,
+    implies,
+    negation,
+)
+from malachi_model.reference.target import messages
+from malachi_model.reference.target.values import (
+    Address,
+    Disk,
+    Log,
+    RequestId,
+    Segment,
+    Span,
+    Topic,
+)
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record
+
+Guarantee = Callable[[History, Address, Any], Formula]
+"""Whether a message to this address keeps the promise of its kind."""
+
+
+# What several messages, and the states of roles, have in common.
+
+
+def was_listed(history: History, segment: Segment) -> Formula:
+    """Whether a segment is as its vnode once listed it, as far as that matters later."""
+    it, seal = history.segment(segment.id), segment.seal
+    is_known = all_of(it.is_opened, equal(segment.start, it.start))
+    if seal is None:
+        return all_of(is_known, equal(segment.moves, 0), same_disks(segment.replicas, it.first))
+    # A disk that was listed later has a higher number, which protects it from an old `Remove`.
+    newcomers = (
+        any_of(is_among(disk, segment.replicas), ascending(segment.moves + 1, it.copy(disk).move))
+        for disk in it.listed
+    )
+    return all_of(
+        all_of(is_known, it.is_sealed, equal(seal.end, it.seal_end)),
+        all_of(equal(seal.size, it.bytes_below(it.seal_end)), equal(seal.sealed_at, it.sealed_at)),
+        ascending(0, segment.moves, it.moves),
+        len(segment.replicas) == len(it.listed),
+        implies(equal(segment.moves, it.moves), same_disks(segment.replicas, it.listed)),
+        *newcomers,
+    )
+
+
+def was_head(history: History, segment: Segment) -> Formula:
+    """Whether a segment is as its vnode listed it before the seal."""
+    return segment.seal is None and was_listed(history, segment)
+
+
+def was_log(history: History, range_id: RangeId, log: Log) -> Formula:
+    """Whether a range's segments follow each other without a gap, and were each listed so."""
+    first_seq = log.next_seq - len(log.segments)
+    return all_of(
+        ascending(0, first_seq, history.range(range_id).expired),
+        *(equal(log.start, it.start) for it in log.segments[:1]),
+        *(it.id.range_id == range_id for it in log.segments),
+        *(equal(it.id.seq, first_seq + place) for place, it in enumerate(log.segments)),
+        *(
+            it.seal is not None and equal(it.seal.end, to.start)
+            for it, to in pairwise(log.segments)
+        ),
+        *(was_listed(history, it) for it in log.segments),
+    )
+
+
+def was_topic(history: History, topic: Topic) -> Formula:
+    """Whether each range of a topic is as its vnode once listed it."""
+    return all_of(*(was_log(history, range_id, log) for range_id, log in topic.logs.items()))
+
+
+def has_reported(it: SegmentHistory, disk: Disk, end: int) -> Formula:
+    """Whether a first replica may have answered a fence with this end."""
+    # After the seal, healing may have made the copy anew. Its answer then decides nothing.
+    is_final = any_of(it.is_sealed, it.is_fenced_at(disk, end))
+    return all_of(it.is_opened, is_among(disk, it.first), it.is_end(end), is_final)
+
+
+def has_confirmed(it: SegmentHistory, disk: Disk, end: int) -> Formula:
+    """Whether a follower has stored the records below `end` while its copy was open."""
+    is_follower = all_of(it.is_opened, is_among(disk, it.first[1:]))
+    return all_of(is_follower, ascending(it.start, end, it.copy(disk).confirmed))
+
+
+def is_written_at(history: History, it: SegmentHistory, request: RequestId, at: int) -> Formula:
+    """Whether the primary has written a request's batch at an offset."""
+    is_placed, offset = it.place_of(request)
+    return implies(history.is_watched(request), is_placed, equal(offset, at))
+
+
+def is_stored_at(history: History, it: SegmentHistory, request: RequestId, at: int) -> Formula:
+    """Whether a request's batch begins at an offset of a segment, and is durable."""
+    is_durable = implies(history.is_watched(request), it.is_durable(at + history.count_of(request)))
+    return all_of(it.is_opened, is_written_at(history, it, request, at), is_durable)
+
+
+def _extends_a_copy(it: SegmentHistory, span: Span) -> Formula:
+    """Whether a copy that reaches a span's start is still a prefix with the span's records."""
+    is_whole = any_of(equal(span.start, span.end), it.is_end(span.end))
+    return all_of(ascending(it.start, span.start), it.contains(span), is_whole)
+
+
+# To a store.
+
+
+def append(history: History, _to: Address, message: messages.Append) -> Formula:
+    """The segment was a head, and the records are the request's whole batch."""
+    is_batch = history.is_batch_of(message.request, message.records)
+    return all_of(was_head(history, message.segment), is_batch)
+
+
+def replicate(history: History, to: Address, message: messages.Replicate) -> Formula:
+    """The primary wrote these records, and the follower has confirmed all before them."""
+    it, start = history.segment(message.segment.id), message.span.start
+    leaves_no_gap = (
+        all_of(same_broker(to, disk.broker), ascending(start, it.copy(disk).confirmed))
+        for disk in it.first[1:]
+    )
+    is_true = _extends_a_copy(it, message.span)
+    return all_of(was_head(history, message.segment), is_true, any_of(*leaves_no_gap))
+
+
+def holds(history: History, _to: Address, message: messages.Holds) -> Formula:
+    """The disk is a listed follower, and stored the records below `end` while it was open."""
+    it = history.segment(message.segment.id)
+    return all_of(was_head(history, message.segment), has_confirmed(it, message.disk, message.end))
+
+
+def fence(history: History, _to: Address, message: messages.Fence) -> Formula:
+    """The segment was a head, with these replicas."""
+    return was_head(history, message.segment)
+
+
+def send_tail(history: History, _to: Address, message: messages.SendTail) -> Formula:
+    """The segment was listed so, and `start` is not below its start."""
+    segment = message.segment
+    return all_of(was_listed(history, segment), ascending(segment.start, message.start))
+
+
+def tail(history: History, _to: Address, message: messages.Tail) -> Formula:
+    """The primary wrote these records. They end after a batch, and reach the seal if it has one."""
+    segment, span = message.segment, message.span
+    is_whole = segment.seal is None or ascending(segment.seal.end, span.end)
+    is_true = _extends_a_copy(history.segment(segment.id), span)
+    return all_of(was_listed(history, segment), is_true, is_whole)
+
+
+def read(history: History, _to: Address, message: messages.Read) -> Formula:
+    """The segment was listed so, and `start` is not below its start."""
+    segment = message.segment
+    return all_of(was_listed(history, segment), ascending(segment.start, message.start))
+
+
+def locate(history: History, _to: Address, message: messages.Locate) -> Formula:
+    """The segment is sealed at this end."""
+    return message.segment.seal is not None and was_listed(history, message.segment)
+
+
+def remove(history: History, to: Address, message: messages.Remove) -> Formula:
+    """The segment has expired, or a listed disk of this broker was healed for a later move."""
+    it, moves = history.segment(message.segment_id), message.moves
+    if moves is None:
+        return it.is_expired
+    spared = (
+        implies(same_broker(to, disk.broker), ascending(moves + 1, it.copy(disk).move))
+        for disk in it.listed
+    )
+    return all_of(it.is_opened, ascending(moves, it.moves), *spared)
+
+
+# From a store.
+
+
+def stored(history: History, _to: Address, message: messages.Stored) -> Formula:
+    """The batch is at this offset. A majority has confirmed it, or it lies below the seal."""
+    it = history.segment(message.segment_id)
+    return is_stored_at(history, it, message.request, message.offset)
+
+
+def absent(history: History, _to: Address, message: messages.Absent) -> Formula:
+    """The batch is not below the seal, or it is not written and the primary takes no more."""
+    it = history.segment(message.segment_id)
+    is_placed, offset = it.place_of(message.request)
+    is_left_out = all_of(it.is_sealed, implies(is_placed, ascending(it.seal_end, offset)))
+    is_full = ascending(history.settings.segment_max_bytes, it.bytes_below(it.written))
+    takes_no_more = any_of(is_full, negation(it.copy(it.first[0]).is_open))
+    is_absent = any_of(is_left_out, all_of(negation(is_placed), takes_no_more))
+    return all_of(it.is_opened, implies(history.is_watched(message.request), is_absent))
+
+
+def served(history: History, _to: Address, message: messages.Served) -> Formula:
+    """The primary wrote these records. A majority has confirmed them, or they are sealed."""
+    it, span = history.segment(message.segment_id), message.span
+    is_durable = any_of(equal(span.start, span.end), it.is_durable(span.end))
+    return all_of(it.is_opened, ascending(it.start, span.start), it.contains(span), is_durable)
+
+
+def fenced(history: History, _to: Address, message: messages.Fenced) -> Formula:
+    """Until the seal, this replica confirms nothing above `end`, and holds all below or is lost."""
+    it = history.segment(message.segment_id)
+    is_measured = equal(message.size, it.bytes_below(message.end))
+    return all_of(has_reported(it, message.disk, message.end), is_measured)
+
+
+def inventory(history: History, _to: Address, message: messages.Inventory) -> Formula:
+    """Each segment was opened, and the disk's copy has been healed for at least that move."""
+    lines = []
+    for segment_id, report in message.copies.items():
+        it = history.segment(segment_id)
+        is_healed = ascending(report.move, it.copy(message.disk).move)
+        lines.append(all_of(it.is_opened, ascending(it.start, report.end), is_healed))
+    return all_of(*lines)
+
+
+# To a vnode.
+
+
+def record_seal(history: History, _to: Address, message: messages.RecordSeal) -> Formula:
+    """The segment is sealed, or a majority is fenced at this end and holds all below or is lost."""
+    it, end = history.segment(message.segment_id), message.end
+    is_agreed = any_of(it.is_sealed, majority(it.is_fenced_at(disk, end) for disk in it.first))
+    return all_of(it.is_opened, it.is_end(end), equal(message.size, it.bytes_below(end)), is_agreed)
+
+
+def move_replica(history: History, _to: Address, message: messages.MoveReplica) -> Formula:
+    """`new` was healed for a later move than `moves`, and its broker has no other replica."""
+    it, new = history.segment(message.segment_id), message.new
+    is_apart = (
+        implies(same_broker(disk.broker, new.broker), same_disk(disk, message.old))
+        for disk in it.listed
+    )
+    return all_of(
+        all_of(it.is_opened, it.is_sealed, ascending(message.moves, it.moves)),
+        ascending(message.moves + 1, it.copy(new).move),
+        implies(equal(message.moves, it.moves), *is_apart),
+    )
+
+
+def expire(history: History, _to: Address, message: messages.Expire) -> Formula:
+    """The segment is sealed, and a request covers its removal and that of all earlier ones."""
+    it = history.segment(message.segment_id)
+    return all_of(it.is_opened, it.is_sealed, it.is_covered)
+
+
+# From a vnode, and to a client.
+
+
+def view(history: History, _to: Address, message: messages.View) -> Formula:
+    """Each range's segments were listed so, without a gap, and all earlier ones have expired."""
+    return was_topic(history, message.topic)
+
+
+def decided(_history: History, _to: Address, message: messages.Decided) -> Formula:
+    """The result acknowledges and serves no record."""
+    return not isinstance(message.result, Placement | Page)
+
+
+def response(history: History, _to: Address, message: messages.Response) -> Formula:
+    """Each acknowledged or served record is at its offset, confirmed by a majority or sealed."""
+    request, result = message.request, message.result
+    if isinstance(result, Placement):
+        segments = history.some_segments(result.range_id)
+        is_stored = any_of(*(is_stored_at(history, it, request, result.first) for it in segments))
+        return all_of(is_stored, equal(result.last + 1 - result.first, history.count_of(request)))
+    if isinstance(result, Page) and result.records:
+        cursor = result.cursor
+        source = history.source_of(request, cursor) if isinstance(cursor, Cursor) else None
+        return source is not None and _is_served_from(history, source, result)
+    return True
+
+
+def _is_served_from(history: History, source: RangeId, page: Page) -> Formula:
+    """Whether one segment of a range has each record of a page for good."""
+
+    def has_for_good(it: SegmentHistory, record: Record) -> Formula:
+        if record.offset is None:
+            return False
+        return all_of(it.is_opened, it.contains_record(record), it.is_durable(record.offset + 1))
+
+    segments = history.some_segments(source)
+    return any_of(*(all_of(*(has_for_good(it, each) for each in page.records)) for it in segments))
+
+
+GUARANTEES: Mapping[type, Guarantee | None] = {
+    messages.Append: append,
+    messages.Replicate: replicate,
+    messages.Holds: holds,
+    messages.Fence: fence,
+    messages.SendTail: send_tail,
+    messages.Tail: tail,
+    messages.Read: read,
+    messages.Locate: locate,
+    messages.Remove: remove,
+    messages.Stored: stored,
+    messages.Absent: absent,
+    messages.Served: served,
+    messages.Fenced: fenced,
+    messages.Inventory: inventory,
+    messages.RecordSeal: record_seal,
+    messages.MoveReplica: move_replica,
+    messages.Expire: expire,
+    messages.View: view,
+    messages.Decided: decided,
+    messages.Response: response,
+    messages.Request: None,
+    messages.ListCopies: None,
+    messages.CheckDisk: None,
+    messages.Closed: None,
+    messages.Formatted: None,
+    messages.Fetch: None,
+    messages.OpenSegment: None,
+    messages.Operate: None,
+    messages.Forward: None,
+    messages.ListTopics: None,
+    messages.Handover: None,
+    messages.Joined: None,
+    messages.Moved: None,
+}
+"""The guarantee of each kind of message. None means that the proof relies on nothing in it."""
+
+
+def sentence_of(kind: type) -> str | None:
+    """Return what a kind of message guarantees, or None if it guarantees nothing."""
+    guarantee = GUARANTEES[kind]
+    return None if guarantee is None else guarantee.__doc__
+
+
+def keeps_guarantee(history: History, to: Address, message: messages.Message) -> Formula:
+    """Whether a message keeps the guarantee of its kind."""
+    guarantee = GUARANTEES[type(message)]
+    return True if guarantee is None else guarantee(history, to, message)

@@ -1,0 +1,215 @@
+"""The history of a segment: the facts, known to no role, in which guarantees are stated.
+
+A run supplies them as plain values (`message_judge.py`), and the proof as unknowns. So each
+question is answered with a `Formula`, which is a bool in a run.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator
+from itertools import combinations
+from typing import NamedTuple
+
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_of,
+    any_of,
+    ascending,
+    equal,
+    negation,
+)
+from malachi_model.reference.target.messages import Status
+from malachi_model.reference.target.values import Disk, RequestId, Settings, Span, Topic
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+
+STATUSES = (Status.OPEN, Status.FENCED, Status.DAMAGED, Status.REMOVED)
+OPEN, FENCED, DAMAGED, REMOVED = range(len(STATUSES))
+
+
+class CopyHistory(NamedTuple):
+    """What a disk has of a segment. A lost disk keeps the values that it had last."""
+
+    status: int
+    """An index into `STATUSES`. A disk that has never had a copy has an empty, open one."""
+    end: int
+    confirmed: int
+    """Where the copy ended when it was last open. No acknowledgement can count on more."""
+    move: int
+
+    @property
+    def is_open(self) -> Formula:
+        """Whether the copy can still confirm records."""
+        return equal(self.status, OPEN)
+
+    @property
+    def is_sound(self) -> Formula:
+        """Whether the copy is open or fenced."""
+        return ascending(self.status, FENCED)
+
+    def holds_unless_damaged(self, end: int) -> Formula:
+        """Whether the copy has all records below `end`, or has lost them by damage."""
+        return any_of(equal(self.status, DAMAGED), ascending(end, self.end))
+
+
+class RangeHistory(NamedTuple):
+    """How far the segments of a range have come, by their numbers. Each number only rises."""
+
+    opened: int
+    """The segments below this number have been opened."""
+    expired: int
+    covered: int
+    """A request covers the removal of the segments below this number."""
+
+
+class SegmentHistory(ABC):
+    """All that has happened to one segment. Only an opened segment has meaningful values."""
+
+    id: SegmentId
+    range: RangeHistory
+    start: int
+    written: int
+    """The end of what the primary has written. It is the only sequence that copies may hold."""
+    first: tuple[Disk, ...]
+    """The replicas with which it was opened; the primary is the first."""
+    listed: tuple[Disk, ...]
+    moves: int
+    is_sealed: Formula
+    seal_end: int
+    sealed_at: int
+
+    @abstractmethod
+    def copy(self, disk: Disk) -> CopyHistory:
+        """Return what a disk has of the segment."""
+
+    @abstractmethod
+    def bytes_below(self, end: int) -> int:
+        """Return how many bytes the written records below an offset take."""
+
+    @abstractmethod
+    def splits_no_batch(self, end: int) -> Formula:
+        """Whether each written batch lies wholly below or wholly above an offset."""
+
+    @abstractmethod
+    def place_of(self, request: RequestId) -> tuple[Formula, int]:
+        """Return whether the primary has written a request's batch, and if so at which offset."""
+
+    @abstractmethod
+    def contains(self, span: Span) -> Formula:
+        """Whether each record of a span is the one that the primary wrote at its offset."""
+
+    @abstractmethod
+    def contains_record(self, record: Record) -> Formula:
+        """Whether a record is the one that the primary wrote at the record's offset."""
+
+    @property
+    def is_opened(self) -> Formula:
+        """Whether a vnode lists the segment, or has listed it."""
+        return ascending(0, self.id.seq, self.range.opened - 1)
+
+    @property
+    def is_expired(self) -> Formula:
+        """Whether the segment was listed and is no more."""
+        return ascending(0, self.id.seq, self.range.expired - 1)
+
+    @property
+    def is_covered(self) -> Formula:
+        """Whether a request covers the segment's removal."""
+        return ascending(self.id.seq, self.range.covered - 1)
+
+    def is_end(self, end: int) -> Formula:
+        """Whether a copy can end at an offset: at the start, or after a written batch."""
+        return all_of(ascending(self.start, end, self.written), self.splits_no_batch(end))
+
+    def is_durable(self, end: int) -> Formula:
+        """Whether the records below `end` are confirmed by a majority, or lie below the seal."""
+        is_confirmed = majority(ascending(end, self.copy(disk).confirmed) for disk in self.first)
+        return any_of(is_confirmed, all_of(self.is_sealed, ascending(end, self.seal_end)))
+
+    def is_fenced_at(self, disk: Disk, end: int) -> Formula:
+        """Whether a disk never confirms a record from `end` on, and has stored all below it."""
+        copy = self.copy(disk)
+        is_closed = all_of(negation(copy.is_open), ascending(copy.confirmed, end))
+        return all_of(is_closed, copy.holds_unless_damaged(end))
+
+
+class History(ABC):
+    """All that has happened to a cluster."""
+
+    settings: Settings
+
+    @abstractmethod
+    def range(self, range_id: RangeId) -> RangeHistory:
+        """Return how far the segments of a range have come."""
+
+    @abstractmethod
+    def segment(self, segment_id: SegmentId) -> SegmentHistory:
+        """Return the history of a segment."""
+
+    @abstractmethod
+    def some_segments(self, range_id: RangeId) -> Iterator[SegmentHistory]:
+        """Yield the segments of a range among which one with a certain property is looked for."""
+
+    @abstractmethod
+    def is_watched(self, request: RequestId) -> Formula:
+        """Whether the batch of a request is followed. The proof follows one, which can be any."""
+
+    @abstractmethod
+    def count_of(self, request: RequestId) -> int:
+        """Return how many records a request produces."""
+
+    @abstractmethod
+    def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> Formula:
+        """Whether these are the records that the client has sent with a request."""
+
+    @abstractmethod
+    def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:
+        """Return the range that a cursor of a consume points into: its own, or an ancestor."""
+
+
+def majority(formulas: Iterable[Formula]) -> Formula:
+    """Return the formula that more than half of the given ones hold."""
+    given = tuple(formulas)
+    return any_of(*(all_of(*some) for some in combinations(given, len(given) // 2 + 1)))
+
+
+def same_broker(one: object, other: object) -> Formula:
+    """Whether two addresses are equal. In the proof, a broker's name is an integer."""
+    if isinstance(one, int) and isinstance(other, int):
+        return equal(one, other)
+    return one == other
+
+
+def same_disk(one: Disk, other: Disk) -> Formula:
+    """Whether two disks are the same."""
+    return all_of(same_broker(one.broker, other.broker), equal(one.id, other.id))
+
+
+def same_disks(some: tuple[Disk, ...], others: tuple[Disk, ...]) -> Formula:
+    """Whether two replica sets have the same disks in the same order."""
+    return len(some) == len(others) and all_of(*map(same_disk, some, others))
+
+
+def is_among(disk: Disk, disks: Iterable[Disk]) -> Formula:
+    """Whether a disk is one of several."""
+    return any_of(*(same_disk(disk, each) for each in disks))
+
+
+def removal_requests(
+    settings: Settings, view: Topic, range_id: RangeId, now: int
+) -> Iterator[tuple[SegmentId, Formula]]:
+    """Yield each sealed segment of a view, and whether a request covers it and all earlier ones.
+
+    One covers a segment if its topic is deleted, or if it is over a limit by a coordinator's clock.
+    """
+    limits = settings.policy_of(view).retention
+    sealed = [(it.id, it.seal) for it in view.logs[range_id].segments if it.seal is not None]
+    is_covered: Formula = True
+    for place, (segment_id, seal) in enumerate(sealed):
+        kept_bytes = sum(later.size for _, later in sealed[place:])
+        is_over = any_of(
+            range_id not in view.metadata.ranges,
+            limits.max_age_ms is not None
+            and ascending(seal.sealed_at + limits.max_age_ms, now - 1),
+            limits.max_bytes is not None and ascending(limits.max_bytes, kept_bytes - 1),
+        )
+        is_covered = all_of(is_covered, is_over)
+        yield segment_id, is_covered

@@ -1,0 +1,150 @@
+"""Checks in a run that each message keeps the guarantee on which the proof relies."""
+
+from collections.abc import Iterator
+
+from malachi_model.checker.model.network.actions import Envelope, Fire
+from malachi_model.checker.model.network.guarantees import keeps_guarantee, sentence_of
+from malachi_model.checker.model.network.history import (
+    OPEN,
+    STATUSES,
+    CopyHistory,
+    History,
+    RangeHistory,
+    SegmentHistory,
+    removal_requests,
+)
+from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.truth import Truth
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.messages import Consume, Produce, Status
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Disk, RequestId, Segment, Span
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+
+
+def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | None:
+    """[TGT-8, TGT-18] A message guarantees what the table of messages says."""
+    if keeps_guarantee(history, sent.id.to, sent.message):
+        return None
+    sentence = sentence_of(type(sent.message))
+    return f"the {sent.id.kind} of {sent.id.sender} to {sent.id.to} breaks this: {sentence}"
+
+
+class RunHistory(History):
+    """The history of a run: the truth, and what the disks and listings no longer show."""
+
+    def __init__(self, network: Network, truth: Truth) -> None:
+        self.network, self.truth, self.settings = network, truth, truth.settings
+        self.stores: dict[Disk, Store] = {}
+        """The last state of each disk, also of a lost one."""
+        self.confirmed: dict[tuple[SegmentId, Disk], int] = {}
+        self.opened: dict[SegmentId, Segment] = {}
+        self.latest: dict[SegmentId, Segment] = {}
+        """Each segment as it was listed first, and last."""
+        self.covered: dict[RangeId, int] = {}
+
+    def observe(self, played: Played) -> None:
+        """Take note of a step that the truth already has."""
+        before = played.before
+        after = None if played.node is None else self.network.nodes[played.node]
+        if isinstance(after, Store) and after is not before:
+            self.stores[after.disk] = after
+            for segment_id, copy in after.copies.items():
+                if copy.status is Status.OPEN:
+                    self.confirmed[segment_id, after.disk] = copy.span.end
+        elif isinstance(after, Vnode) and after is not before:
+            for segment in self.truth.listed():
+                self.opened.setdefault(segment.id, segment)
+                self.latest[segment.id] = segment
+        elif isinstance(before, Coordinator) and isinstance(played.action, Fire):
+            self._note_requests(before, self.network.clock_of(played.action.node))
+
+    def _note_requests(self, coordinator: Coordinator, now: int) -> None:
+        for view in coordinator.views.values():
+            for range_id in view.logs:
+                for segment_id, is_due in removal_requests(self.settings, view, range_id, now):
+                    if is_due and segment_id.seq >= self.covered.get(range_id, 0):
+                        self.covered[range_id] = segment_id.seq + 1
+
+    def range(self, range_id: RangeId) -> RangeHistory:
+        """Return how far the segments of a range have come."""
+        log = self.truth.log(range_id)
+        expired = log.next_seq - len(log.segments)
+        return RangeHistory(log.next_seq, expired, self.covered.get(range_id, 0))
+
+    def segment(self, segment_id: SegmentId) -> SegmentHistory:
+        """Return the history of a segment."""
+        return _RunSegment(self, segment_id)
+
+    def some_segments(self, range_id: RangeId) -> Iterator[SegmentHistory]:
+        """Yield every segment that a range has had."""
+        return (self.segment(each) for each in self.latest if each.range_id == range_id)
+
+    def is_watched(self, request: RequestId) -> bool:  # noqa: ARG002 - all are
+        """A run follows the batch of every request."""
+        return True
+
+    def count_of(self, request: RequestId) -> int:
+        """Return how many records a request produces."""
+        return len(self._batch_of(request))
+
+    def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> bool:
+        """Whether these are the records that the client has sent with a request."""
+        return bool(records) and records == self._batch_of(request)
+
+    def _batch_of(self, request: RequestId) -> tuple[Record, ...]:
+        call = self.truth.calls.get(request)
+        return call.operation.records if call and isinstance(call.operation, Produce) else ()
+
+    def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:
+        """Return the range that a cursor of a consume points into."""
+        operation = self.truth.calls[request].operation
+        sources = self.truth.sources(operation.range_id) if isinstance(operation, Consume) else ()
+        return sources[cursor.source] if 0 <= cursor.source < len(sources) else None
+
+
+class _RunSegment(SegmentHistory):
+    """The history of one segment in a run."""
+
+    def __init__(self, history: RunHistory, segment_id: SegmentId) -> None:
+        never = Segment(segment_id, 0, history.settings.first_disks, 0)
+        latest = history.latest.get(segment_id, never)
+        self.id, self.range = segment_id, history.range(segment_id.range_id)
+        self.start, self.listed, self.moves = latest.start, latest.replicas, latest.moves
+        self.first = history.opened.get(segment_id, never).replicas
+        self.is_sealed = latest.seal is not None
+        self.seal_end = 0 if latest.seal is None else latest.seal.end
+        self.sealed_at = 0 if latest.seal is None else latest.seal.sealed_at
+        self._history, self._span = history, history.truth.written.get(segment_id, Span(self.start))
+        self.written = self._span.end
+
+    def copy(self, disk: Disk) -> CopyHistory:
+        store = self._history.stores.get(disk)
+        copy = None if store is None else store.copies.get(self.id)
+        if copy is None:
+            return CopyHistory(OPEN, self.start, self.start, 0)
+        confirmed = self._history.confirmed.get((self.id, disk), self.start)
+        return CopyHistory(STATUSES.index(copy.status), copy.span.end, confirmed, copy.move)
+
+    def bytes_below(self, end: int) -> int:
+        return self._span.between(self.start, end).size
+
+    def splits_no_batch(self, end: int) -> bool:
+        requests, place = self._span.requests, end - self.start
+        return not 0 < place < len(requests) or requests[place - 1] != requests[place]
+
+    def place_of(self, request: RequestId) -> tuple[bool, int]:
+        offset = self._span.offset_of(request)
+        return offset is not None, offset or 0
+
+    def contains(self, span: Span) -> bool:
+        is_empty = not span.records and not span.requests
+        return is_empty or span == self._span.between(max(self.start, span.start), span.end)
+
+    def contains_record(self, record: Record) -> bool:
+        if record.offset is None or not self.start <= record.offset < self.written:
+            return False
+        written = self._span.records[record.offset - self.start]
+        return record == replace(written, offset=record.offset)
