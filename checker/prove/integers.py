@@ -154,6 +154,8 @@ class Number:
         return _multiply(self, -1)
 
     def __mul__(self, other: object) -> int:
+        if type(other) is tuple and DECIDERS and hasattr(DECIDERS[-1], "repeated"):
+            return cast("int", DECIDERS[-1].repeated(other, self))  # as in `(request,) * count`
         if type(other) is not int:
             raise NotSymbolicError(f"the product of {self} and {other} is not linear")
         return _multiply(self, other)

@@ -200,16 +200,23 @@ Done = Callable[[Plain], None]
 
 
 def prove_in_parallel(
-    names: Iterable[str], asked: ProofSetup, defect: str | None, jobs: int, done: Done
+    names: Iterable[str],
+    asked: ProofSetup,
+    defect: str | None,
+    jobs: int,
+    done: Done,
+    module: str = __name__,
 ) -> None:
     """Prove the named obligations in `jobs` processes, and pass each result to `done`.
 
-    Raises RuleError if a rule misbehaves.
+    Each process runs the `main` of `module`. Raises RuleError if a rule misbehaves.
     """
     waiting = deque(names)
     results: SimpleQueue[Plain] = SimpleQueue()
     left = len(waiting)
-    workers = [ProverThread(waiting, asked, defect, results) for _ in range(min(jobs, left))]
+    workers = [
+        ProverThread(waiting, asked, defect, results, module) for _ in range(min(jobs, left))
+    ]
     try:
         for worker in workers:
             worker.start()
@@ -236,12 +243,14 @@ class ProverThread(Thread):
         asked: ProofSetup,
         defect: str | None,
         results: "SimpleQueue[Plain]",
+        module: str = __name__,
     ) -> None:
         super().__init__(daemon=True)
         self.waiting = waiting
         self.asked = asked
         self.defect = defect
         self.results = results
+        self.module = module
         self.process: subprocess.Popen[str] | None = None
 
     def run(self) -> None:
@@ -305,7 +314,7 @@ class ProverThread(Thread):
         """Return the command that starts a prover process; its last argument holds the settings."""
         given = json.dumps({"asked": self.asked.as_plain(), "defect": self.defect})
         # Not what stands in the current folder: -P keeps it off the path.
-        return [sys.executable, "-P", "-c", f"from {__name__} import main; main()", given]
+        return [sys.executable, "-P", "-c", f"from {self.module} import main; main()", given]
 
 
 def prover_pythonpath() -> str:

@@ -1,0 +1,157 @@
+"""`prove --protocol target`: runs the obligations, and reports the theorem or a counterexample."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from textwrap import fill
+from typing import Any
+
+from malachi_model.checker.commands.proofs.durability import WIDTH
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.prove import proof_run
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
+from malachi_model.checker.prove.target import worker
+from malachi_model.checker.prove.target.constants import untested_constants
+from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.wording import counted
+
+THEOREM = (
+    "a record that was acknowledged or served stays on a sound, listed disk, at its offset and"
+    " below its segment's seal, until a request covers its removal, as long as fewer than half of"
+    " the segment's listed copies are lost or damaged; no other record is acknowledged or served"
+    " there"
+)
+COVERED = (
+    "every offset, size, time and id, and any number of records, moves, frontends and coordinators",
+    "lost, late and repeated messages; crashes; lost disks and damaged copies, one after the other",
+)
+ASSUMPTIONS = (
+    "a vnode's log is linearizable, and one vnode at a time owns a topic",
+    "no node lies, a store is told of damage, and a blank disk gets an id that none has had",
+    "a role treats alike all brokers, clients, topics, jobs, pending answers and records of a page",
+)
+LEFT_OUT = {
+    "vnode splits and deleted topics": "one vnode owns the topic, and a deletion covers it all",
+    "cursors, skips and progress": "the theorem does not say that a consumer gets every record",
+    "that a batch is in only one segment": "the theorem is about each offset, not each request",
+}
+"""What the search and the random runs check, and the proof does not cover, with reasons."""
+
+
+class _RefutedError(Exception):
+    """Ends the proof at its first counterexample."""
+
+
+def bounds_of(asked: ProofSetup) -> list[str]:
+    """Return what the proof keeps small with these settings."""
+    listed = counted(asked.segments, "segment")
+    return [
+        f"a segment has {asked.replicas} replicas, and a step sees one more broker",
+        f"a step sees up to {listed} of a range, 3 ranges, 2 copies on a disk and 2 inventories",
+    ]
+
+
+def defect_name(defect: str) -> str:
+    """Return the exact name of a defect of the target; raise CommandError if there is none."""
+    found = target_defect_named(defect)
+    if found is None:
+        raise CommandError(
+            f"the target protocol has no defect {defect}:"
+            " `malachi-model defects --protocol target` lists them"
+        )
+    return found.name
+
+
+def prove_target(
+    words: Sequence[str], asked: ProofSetup, defect: str | None, jobs: int
+) -> list[Plain]:
+    """Return the results of the obligations, up to the first that is refuted.
+
+    With `words`, only those are tried that have one of them in their names.
+    """
+    try:
+        every = list(obligations())
+    except IncompleteError as error:
+        return [crashed_result("the list of obligations", str(error))]
+    for word in words:
+        if not any(word in name.split() for name in every):
+            raise CommandError(
+                f"no obligation is about {word}: name a role (store) or an event (Tail)"
+            )
+    names = [name for name in every if not words or {*words} & {*name.split()}]
+    results = _prove_until_refuted(names, asked, defect, jobs)
+    compared = {number for each in results for number in each.pop("constants", ())}
+    if any(law["refuted"] for each in results for law in each["laws"]):
+        return results
+    if len(names) < len(every):
+        left = counted(len(every) - len(names), "obligation")
+        return [*results, crashed_result("the theorem", f"it needs the other {left} too")]
+    untested = untested_constants(compared)
+    return [*results, *(crashed_result("the bounds of the proof", why) for why in untested)]
+
+
+def _prove_until_refuted(
+    names: list[str], asked: ProofSetup, defect: str | None, jobs: int
+) -> list[Any]:
+    results: dict[str, Plain] = {}
+    complain(f"{counted(len(names), 'obligation')} to prove; all take about two CPU minutes")
+    with output.progress_line() as show, suppress(_RefutedError):
+
+        def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
+            results[result["step"]] = result
+            if show is not None:
+                show(f"{len(results)} of {len(names)} obligations, last: {result['step']}")
+            if any(law["refuted"] for law in result["laws"]):
+                raise _RefutedError
+
+        proof_run.prove_in_parallel(names, asked, defect, jobs, note_result, worker.__name__)
+    return [results[name] for name in names if name in results]
+
+
+def about(asked: ProofSetup, defect: str | None) -> Plain:
+    """Return what the JSON output says beside the results."""
+    return {
+        "segments": asked.segments,
+        "defect": defect,
+        "without": [],
+        "cut": [{"step": step, "why": why} for step, why in LEFT_OUT.items()],
+        "target": {
+            "theorem": THEOREM,
+            "replicas": asked.replicas,
+            "bounds": bounds_of(asked),
+            "assumptions": list(ASSUMPTIONS),
+        },
+    }
+
+
+def print_theorem(asked: ProofSetup) -> None:
+    """Print the theorem, with what it covers, bounds and assumes."""
+    _print_wrapped(f"proved: in the target protocol, {THEOREM}.")
+    parts = ("it covers", COVERED), ("it bounds", bounds_of(asked)), ("it assumes", ASSUMPTIONS)
+    for heading, lines in parts:
+        say(f"{heading}:")
+        for line in lines:
+            _print_wrapped(f"  {line}", "    ")
+    _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
+
+
+def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
+    """Print the step that breaks a condition."""
+    shown = law["refuted"]
+    _print_wrapped(f"REFUTED where {shown['label']} [{law['clause']}]")
+    for heading, lines in (
+        ("before", shown["before"]),
+        ("after", shown["changes"] + shown["after"]),
+    ):
+        if lines:
+            say(f"{heading}:")
+        for line in lines:
+            _print_wrapped(f"  {line}", "      ")
+    say("The state before satisfies the invariant, but it may be one that no run reaches.")
+    say("b1#7 is disk 7 of broker 1, r0/s2 is a segment, and [3, 5) are the offsets 3 and 4.")
+
+
+def _print_wrapped(text: str, indent: str = "  ") -> None:
+    say(fill(text, WIDTH, subsequent_indent=indent, break_on_hyphens=False))

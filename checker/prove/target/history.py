@@ -1,0 +1,255 @@
+"""Any history of a cluster, as unknown functions of segments and disks, and changes to it."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.network.history import (
+    CopyHistory,
+    History,
+    RangeHistory,
+    SegmentHistory,
+)
+from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
+from malachi_model.checker.prove.integers import Number, unknown
+from malachi_model.checker.prove.target.lazy import Lazy
+from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_equal,
+    all_of,
+    any_of,
+    ascending,
+    equal,
+    negation,
+)
+from malachi_model.reference.target.values import Disk, RequestId, Settings, Span
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+
+WATCHED = unknown("watched request")
+"""The number of the one request whose batch the history follows. It can be any."""
+Key = tuple[Any, ...]
+
+
+class Change(NamedTuple):
+    """A new value of one function, for one list of arguments."""
+
+    name: str
+    key: Key
+    value: Any
+
+
+class Write(NamedTuple):
+    """The batch that a primary writes in the current step."""
+
+    segment_id: SegmentId
+    request: RequestId
+    offset: int
+
+
+class Origin(NamedTuple):
+    """Stands for the value of a single record: where the record was read."""
+
+    source: SegmentId | RequestId
+    offset: int
+
+
+_VALUES: dict[Key, Any] = {}
+"""The results of `any_value`, which every execution path asks for again."""
+
+
+def any_value(name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a formula
+    """Return the value of an unknown function. Those whose names begin with `is_` are formulas."""
+    written = (name, *[(it.parts, it.rest) if type(it) is Number else it for it in key])
+    if written not in _VALUES:
+        _VALUES[written] = (smt_call if name.startswith("is_") else integer_of)(name, *key)
+    return _VALUES[written]
+
+
+def key_of(segment_id: SegmentId) -> Key:
+    """Return the arguments by which the functions know a segment."""
+    return segment_id.range_id.seq, segment_id.seq
+
+
+def batch_size(piece: Piece) -> int:
+    """Return how many bytes a part of a request's batch takes."""
+    assert isinstance(piece.source, RequestId)
+    number, end = piece.source.number, piece.first + piece.length
+    return integer_of("batch_bytes", number, end) - integer_of("batch_bytes", number, piece.first)
+
+
+@dataclass(frozen=True)
+class AnyHistory(History):
+    """Any history, followed by some changes."""
+
+    settings: Settings
+    known: Sequence[SegmentId] = ()
+    """The segments that the current obligation has named so far."""
+    sources: Callable[[], Sequence[RangeId]] = tuple
+    """Returns the ranges that the consume of the current obligation reads."""
+    base: Callable[..., Any] = any_value
+    changes: tuple[Change, ...] = ()
+    write: Write | None = None
+
+    def value(self, name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a formula
+        """Return the value of one of the functions."""
+        found = self.base(name, *key)
+        for change in self.changes:
+            if change.name == name:
+                found = either(all_equal(key, change.key), change.value, found)
+        return found
+
+    def changed(self, key: Key, **values: object) -> "AnyHistory":
+        """Return the history in which some functions have new values for these arguments."""
+        changes = (Change(name, key, value) for name, value in values.items())
+        return replace(self, changes=(*self.changes, *changes))
+
+    def range(self, range_id: RangeId) -> RangeHistory:
+        """Return how far the segments of a range have come."""
+        return RangeHistory(*(self.value(name, range_id.seq) for name in RangeHistory._fields))
+
+    def segment(self, segment_id: SegmentId) -> "AnySegment":
+        """Return the history of a segment."""
+        return AnySegment(self, segment_id)
+
+    def some_segments(self, range_id: RangeId) -> Iterator[SegmentHistory]:
+        """Yield the named segments of a range. If one of them has a property, a segment has it."""
+        return (self.segment(each) for each in tuple(self.known) if each.range_id == range_id)
+
+    def is_lost(self, disk: Disk) -> Formula:
+        """Whether a disk is destroyed, or its broker dead for good."""
+        is_lost: Formula = self.value("is_lost", *disk)
+        return is_lost
+
+    def is_watched(self, request: RequestId) -> Formula:
+        """Whether this is the request whose batch the history follows."""
+        return equal(request.number, WATCHED)
+
+    def count_of(self, request: RequestId) -> int:
+        """Return how many records a request produces."""
+        return integer_of("count", request.number)
+
+    def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> Formula:
+        """Whether these are all records of a request, and at least one."""
+        pieces = pieces_of(records, Records) or ()
+        if len(pieces) != 1 or not isinstance(source := pieces[0].source, RequestId):
+            return False
+        _, first, count = pieces[0]
+        is_whole = all_of(equal(first, 0), equal(count, self.count_of(request)))
+        return all_of(_is_same_request(source, request), is_whole, ascending(1, count))
+
+    def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:  # noqa: ARG002 - an obligation has one consume
+        """Return the range that a cursor of a consume points into."""
+        sources = self.sources()
+        return sources[cursor.source] if 0 <= cursor.source < len(sources) else None
+
+
+class AnySegment(SegmentHistory):
+    """A segment of any history. The functions count from its start, which is set when it opens."""
+
+    def __init__(self, history: AnyHistory, segment_id: SegmentId) -> None:
+        self.history, self.id, self.key = history, segment_id, key_of(segment_id)
+
+    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - an integer or a formula
+        if name not in {"start", "moves", "is_sealed", "seal_end", "sealed_at"}:
+            raise AttributeError(name)
+        vars(self)[name] = value = self.history.value(name, *self.key)
+        return value
+
+    @cached_property
+    def range(self) -> RangeHistory:  # type: ignore[override] # computed when it is needed
+        """How far the segments of its range have come."""
+        return self.history.range(self.id.range_id)
+
+    @cached_property
+    def written(self) -> int:  # type: ignore[override] # as above
+        """The end of what the primary has written."""
+        return self.start + int_of(self.history.value("written", *self.key))
+
+    @cached_property
+    def first(self) -> tuple[Disk, ...]:  # type: ignore[override] # as above
+        """The replicas with which it was opened."""
+        return self._replicas("first")
+
+    @cached_property
+    def listed(self) -> tuple[Disk, ...]:  # type: ignore[override] # as above
+        """The replicas that it has now."""
+        return self._replicas("listed")
+
+    def _replicas(self, which: str) -> tuple[Disk, ...]:
+        value, key = self.history.value, self.key
+        return tuple(
+            Disk(value(f"{which}_broker", *key, place), value(f"{which}_disk", *key, place))
+            for place in range(self.history.settings.replicas)
+        )
+
+    def copy(self, disk: Disk) -> CopyHistory:
+        """Return what a disk has of the segment."""
+        status, length, confirmed, move = (
+            self.history.value(name, *self.key, *disk)
+            for name in ("status", "length", "confirmed", "move")
+        )
+        return CopyHistory(status, self.start + length, self.start + confirmed, move)
+
+    def bytes_below(self, end: int) -> int:
+        """Return how many bytes the written records below an offset take."""
+        return int_of(self.history.value("bytes", *self.key, end - self.start))
+
+    @cached_property
+    def watched(self) -> tuple[Formula, int, int]:
+        """Whether the watched batch is written, and if so its first offset and its end."""
+        is_placed, place = (self.history.value(name, *self.key) for name in ("is_placed", "place"))
+        return is_placed, place, place + integer_of("count", WATCHED)
+
+    def splits_no_batch(self, end: int) -> Formula:
+        """Whether the watched batch lies wholly below or wholly above an offset."""
+        is_placed, low, high = self.watched
+        return any_of(negation(is_placed), ascending(end, low), ascending(high, end))
+
+    def place_of(self, request: RequestId) -> tuple[Formula, int]:  # noqa: ARG002 - see below
+        """Return the place of the watched batch. A guarantee asks whether it is this request's."""
+        return self.watched[:2]
+
+    def contains(self, span: Span) -> Formula:
+        """Whether each record of a span, and its request, is what the primary wrote there."""
+        records, requests = pieces_of(span.records, Records), pieces_of(span.requests, Requests)
+        if records is None or requests is None:
+            return False
+        claims, ends = [], []
+        for pieces in (records, requests):
+            offset = span.start
+            for piece in pieces:
+                claims.append(any_of(equal(piece.length, 0), self._has_at(piece, offset)))
+                offset += piece.length
+            ends.append(offset)
+        return all_of(*dict.fromkeys(claims), equal(*ends))
+
+    def contains_record(self, record: Record) -> Formula:
+        """Whether a record was read at the offset that it names, and is otherwise unchanged."""
+        read: Any = record
+        if type(read) is not Lazy or read.lazy_changes.keys() != {"offset"}:
+            return False
+        origin: Any = record.value
+        return self._has_at(Piece(origin.source, origin.offset, 1), int_of(record.offset))
+
+    def _has_at(self, piece: Piece, offset: int) -> Formula:
+        is_written = ascending(self.start, offset, offset + piece.length, self.written)
+        if isinstance(piece.source, SegmentId):
+            is_here = all_of(all_equal(key_of(piece.source), self.key), equal(piece.first, offset))
+            return all_of(is_here, is_written)
+        write = self.history.write
+        if write is None:
+            return False
+        is_it = _is_same_request(piece.source, write.request)
+        is_here = all_equal(key_of(write.segment_id), self.key)
+        return all_of(is_it, is_here, equal(write.offset + piece.first, offset), is_written)
+
+
+def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`
+    """Tell the type checker that a value of a function is an integer."""
+    return value  # type: ignore[no-any-return]
+
+
+def _is_same_request(one: RequestId, other: RequestId) -> Formula:
+    return one.client == other.client and equal(one.number, other.number)

@@ -1,0 +1,182 @@
+"""The obligations about histories alone: how the induction begins, goes on, and what it yields.
+
+Each change of `changes` keeps the invariant. It also keeps true what any message in flight and the
+state of any other node guarantee, which is why a step need not look at those.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, cast
+
+from malachi_model.checker.model.network.guarantees import GUARANTEES, keeps_guarantee, was_topic
+from malachi_model.checker.model.network.history import OPEN, REMOVED, CopyHistory, same_disk
+from malachi_model.checker.prove.target import arbitrary, changes, invariant, store_steps
+from malachi_model.checker.prove.target.arbitrary import ROOT, SUBJECT
+from malachi_model.checker.prove.target.changes import Changed
+from malachi_model.checker.prove.target.history import AnySegment, key_of
+from malachi_model.checker.prove.target.lazy import lazy_replace
+from malachi_model.checker.prove.target.records import Piece
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.vnode_steps import a_vnode_lists_the_history, any_log
+from malachi_model.checker.support.formulas import all_equal, all_of, ascending, equal, negation
+from malachi_model.reference.target.messages import Message, Response, Send, Status, View
+from malachi_model.reference.target.values import Disk, Log
+from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placement
+
+
+def _any_segment(scene: Scene, name: str) -> AnySegment:
+    return scene.before.segment(arbitrary.segment_id(scene, name, arbitrary.any_range(scene, name)))
+
+
+def _any_disk(scene: Scene, name: str) -> Disk:
+    disk = Disk(cast("Broker", scene.integer(f"{name}.broker")), scene.integer(f"{name}.disk"))
+    scene.consider(disk)
+    return disk
+
+
+def _any_replicas(scene: Scene) -> tuple[Disk, ...]:
+    return tuple(_any_disk(scene, f"replica {n}") for n in range(scene.bounds.replicas))
+
+
+# Each change, with any values.
+
+
+def _write(scene: Scene, it: AnySegment) -> Changed:
+    return changes.write_batch(it, _any_disk(scene, "store"), arbitrary.request(scene, "written"))
+
+
+def _change_copy(scene: Scene, it: AnySegment) -> Changed:
+    status, end, move = (scene.integer(f"changed.{each}") for each in ("status", "end", "move"))
+    scene.assume(ascending(OPEN, status, REMOVED))
+    new = CopyHistory(status, end, 0, move)
+    return changes.change_copy(it, _any_disk(scene, "store"), new, is_damage=True)
+
+
+def _open(scene: Scene, it: AnySegment) -> Changed:
+    scene.consider(changes.predecessor(it.id))
+    return changes.open_segment(it, scene.integer("changed.start"), _any_replicas(scene))
+
+
+def _seal(scene: Scene, it: AnySegment) -> Changed:
+    return changes.seal_segment(it, scene.integer("changed.end"), scene.integer("now"))
+
+
+CHANGES: Mapping[str, Callable[[Scene, AnySegment], Changed]] = {
+    "a batch is written": _write,
+    "a copy changes": _change_copy,
+    "a disk is lost": lambda scene, it: changes.lose_disk(it.history, _any_disk(scene, "store")),
+    "a request covers a segment": lambda _, it: changes.request_removal(it, is_requested=True),
+    "a segment opens": _open,
+    "a segment is sealed": _seal,
+    "a replica moves": lambda scene, it: changes.move_replica(it, _any_replicas(scene)),
+    "segments expire": lambda _, it: changes.expire_below(
+        it.history, it.id.range_id, it.id.seq + 1
+    ),
+}
+BY_A_STORE = ("a batch is written", "a copy changes")
+BY_A_VNODE = ("a segment opens", "a segment is sealed", "a replica moves", "segments expire")
+
+
+def keep_everything(name: str, scene: Scene) -> None:
+    """Claim that a change keeps one thing true. Each execution path takes another."""
+    it = _any_segment(scene, "changed")
+    changed = CHANGES[name](scene, it)
+    scene.assume(*(each.formula for each in changed.conditions))
+    scene.history = changed.history
+    scene.assume(*scene.invariant_of(it.id))
+    kinds = [kind for kind, guarantee in GUARANTEES.items() if guarantee is not None]
+    kept = scene.pick("it keeps", "the invariant", "a copy", "a pending answer", "a log", *kinds)
+    if isinstance(kept, type):
+        _keep_guarantee(scene, kept)
+    elif kept == "the invariant":
+        _require_invariant(scene)
+    elif kept == "a log":
+        # The vnode that makes a change shows in its own step that it lists the result.
+        scene.assume(name not in BY_A_VNODE or negation(equal(it.key[0], ROOT.seq)))
+        log = any_log(scene, ROOT, 1)
+        scene.require(a_vnode_lists_the_history, scene.history, ROOT, log)
+    elif kept == "a pending answer":
+        segment_id = arbitrary.segment_id(scene, range_id=ROOT)
+        waiter = store_steps.any_waiter(scene, segment_id)
+        scene.require(
+            store_steps.a_pending_answer_waits_for_its_batch, scene.history, segment_id, waiter
+        )
+    else:
+        _keep_copy(scene, it, is_by_store=name in BY_A_STORE)
+
+
+def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
+    segment_id, disk = arbitrary.segment_id(scene, range_id=ROOT), _any_disk(scene, "bystander")
+    if is_by_store:
+        is_own = same_disk(disk, _any_disk(scene, "store"))
+        scene.assume(negation(all_of(is_own, all_equal(changed.key, key_of(segment_id)))))
+    copy = store_steps.any_copy(scene, SUBJECT, disk, None, *Status)
+    before, after = scene.before.segment(segment_id), scene.history.segment(segment_id)
+    scene.require(store_steps.a_disk_has_the_written_records, after, disk, copy)
+    if copy is not None and copy.status is Status.OPEN and scene.may("the store leads"):
+        scene.assume(store_steps.only_an_open_primary_leads(before, disk, copy))
+        scene.require(store_steps.only_an_open_primary_leads, after, disk, copy)
+
+
+def _keep_guarantee(scene: Scene, kind: type) -> None:
+    to: Any = scene.integer("addressee")
+    segment_id = arbitrary.segment_id(scene, range_id=ROOT)
+    message: Message
+    if kind is View:
+        message = View(None, arbitrary.view(scene, "view", 1, ("created",)))
+        scene.assume(was_topic(scene.before, message.topic))
+    elif kind is Response:
+        first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
+        _, record = scene.one_of(Piece(segment_id, first, 1))
+        page = Page((cast("Any", lazy_replace(record, offset=last)),), Cursor(0, last))
+        result: Any = scene.pick("the result", Placement(ROOT, first, last), page)
+        message, scene.sources = Response(arbitrary.request(scene), result), lambda: (ROOT,)
+    else:
+        message = arbitrary.MESSAGES[kind](scene)
+    for each in ("disk", "new"):
+        if isinstance(disk := getattr(message, each, None), Disk):
+            scene.consider(disk)
+    scene.assume(keeps_guarantee(scene.before, to, message))
+    scene.require_guarantees(Send(to, message))
+
+
+def _require_invariant(scene: Scene) -> None:
+    it, other = (scene.history.segment(_any_segment(scene, name).id) for name in ("any", "another"))
+    disk = _any_disk(scene, "any")
+    for part in invariant.OF_A_SEGMENT:
+        scene.require(part, it)
+    for copy_part in invariant.OF_A_COPY:
+        scene.require(copy_part, it, disk)
+    scene.require(invariant.segments_share_no_offset, it, other)
+
+
+def form_the_cluster(scene: Scene) -> None:
+    """Claim the invariant of the first state, in which nothing is listed or stored."""
+    scene.history = replace(
+        scene.before, base=lambda name, *_: False if name.startswith("is_") else 0
+    )
+    _require_invariant(scene)
+    it = scene.history.segment(_any_segment(scene, "any").id)
+    scene.require(store_steps.a_disk_has_the_written_records, it, _any_disk(scene, "any"), None)
+    scene.require(a_vnode_lists_the_history, scene.history, it.id.range_id, Log())
+
+
+def conclude(scene: Scene) -> None:
+    """Claim that the invariant implies the theorem."""
+    it, other, end = (
+        _any_segment(scene, "any"),
+        _any_segment(scene, "another"),
+        scene.integer("end"),
+    )
+    scene.assume(it.is_opened, ascending(it.start + 1, end), it.is_durable(end))
+    scene.require(invariant.a_durable_record_stays_stored, it, end)
+    scene.require(invariant.a_durable_record_lies_below_the_seal, it, end)
+    scene.require(invariant.no_other_segment_has_its_offset, it, end, other)
+
+
+LEMMAS: Mapping[str, Callable[[Scene], None]] = {
+    "the cluster is formed": form_the_cluster,
+    **{name: partial(keep_everything, name) for name in CHANGES},
+    "the theorem is concluded": conclude,
+}

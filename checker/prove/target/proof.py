@@ -1,0 +1,177 @@
+"""Runs one obligation on all its execution paths, and asks Z3 whether each keeps its claims."""
+
+import time
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import closing
+from traceback import walk_tb
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.prove.durability.implication import ClaimSolver
+from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
+from malachi_model.checker.prove.paths import CodePath, ExcludedError, Explorer
+from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
+from malachi_model.checker.prove.target.conditions import Condition
+from malachi_model.checker.prove.target.display import counterexample_json
+from malachi_model.checker.prove.target.obligations import Obligation, obligations
+from malachi_model.checker.prove.target.records import Piece, Requests
+from malachi_model.checker.prove.target.scene import Bounds, Scene
+from malachi_model.checker.prove.target.substitutes import substituted
+from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
+from malachi_model.reference.target.values import RequestId
+
+Plain = dict[str, object]
+SAMPLES = (0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 99, 100, 999_999, 1_000_000)
+"""The values that are tried where a role needs an index, or a number's digits or hash."""
+_OF_ROLES = ("malachi_model.reference.", "malachi_model.spec.")
+
+
+class Outcome(NamedTuple):
+    """How an execution path has ended."""
+
+    scene: Scene
+    error: Exception | None
+
+
+class _Explorer(Explorer):
+    """Explores an obligation, and lets its step repeat a request any number of times."""
+
+    scene: Scene
+
+    def run(self, obligation: Obligation, bounds: Bounds, roles: Roles) -> Outcome:
+        """Run an obligation once, on the current path."""
+        self.scene = Scene(self, bounds, roles)
+        try:
+            obligation(self.scene)
+        except (ExcludedError, UndecidedError):
+            raise
+        except Exception as error:  # noqa: BLE001 - it counts only if a valid state takes the path
+            return Outcome(self.scene, error)
+        return Outcome(self.scene, None)
+
+    def repeated(self, values: tuple[object, ...], times: int) -> Requests:
+        """Return `values * times`."""
+        if len(values) != 1 or not isinstance(values[0], RequestId):
+            raise NotSymbolicError("something other than a request is repeated")
+        return Requests(self.scene, Piece(values[0], 0, times if times >= 0 else 0))  # noqa: FURB136 - `max` would branch
+
+
+def _is_crash(outcome: Outcome) -> bool:
+    """Whether the role itself has raised. Its node then crashes, with nothing changed or sent."""
+    error = outcome.error
+    if not isinstance(error, AssertionError | LookupError) or len(outcome.scene.states) != 1:
+        return False
+    *_, (frame, _) = walk_tb(error.__traceback__)
+    return str(frame.f_globals["__name__"]).startswith(_OF_ROLES)
+
+
+def _facts(path: CodePath[Outcome]) -> dict[str, None]:
+    """Return what a path assumes and has decided, as an ordered set of SMT-LIB texts."""
+    scene = path.outcome.scene
+    narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
+    facts = (
+        *scene.assumed,
+        *(each for each in narrowed if each not in scene.hints),
+        *map(formula_of, (*path.domain, *path.condition)),
+    )
+    return _texts(facts)
+
+
+def _texts(formulas: Iterable[Formula]) -> dict[str, None]:
+    return dict.fromkeys(smtlib(each) for each in formulas if each is not True)
+
+
+class _Results:
+    """What the paths of one obligation have shown so far."""
+
+    def __init__(self, name: str, solver: ClaimSolver) -> None:
+        self.name, self.solver = name, solver
+        self.paths = Counter[Condition]()
+        self.refuted: dict[Condition, Plain] = {}
+        self.unknown: str | None = None
+        self.possible: set[Condition] = set()
+        """The conditions that were claimed on a path whose premise is satisfiable."""
+        self.constants: set[int] = set()
+        """The constants with which unknowns were compared."""
+
+    def add(self, path: CodePath[Outcome]) -> None:
+        """Check the claims of one path."""
+        scene, error = path.outcome
+        if _is_crash(path.outcome):
+            return
+        facts = _facts(path)
+        if error is not None:
+            if self.unknown is None and self._is_possible(facts, scene):
+                self.unknown = f"the step cannot run on unknown values: {error}"
+            return
+        self.constants.update(abs(atom.bound) for atom in path.condition)
+        conditions = dict.fromkeys(each.condition for each in scene.claims)
+        self.paths.update(conditions.keys())
+        if not conditions.keys() <= self.possible and self._is_possible(facts, scene):
+            self.possible.update(conditions)
+        # Most claims follow from less than the whole invariant, which Z3 sees much sooner.
+        claims = [each.formula for each in scene.claims]
+        if self.solver.counterexample(facts, claims) is None:
+            return
+        value_of = self.solver.counterexample(facts | _texts(scene.invariant()), claims)
+        if value_of is not None:
+            broken = next(each for each in scene.claims if not value_of(smtlib(each.formula)))
+            shown = counterexample_json(self.name, scene, broken.condition, value_of)
+            self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
+
+    def _is_possible(self, facts: dict[str, None], scene: Scene) -> bool:
+        return self.solver.counterexample(facts | _texts(scene.invariant()), [False]) is not None
+
+    def as_json(self, condition: Condition, seconds_each: float) -> Plain:
+        """Return the result for one condition."""
+        refuted = self.refuted.get(condition)
+        unknown = self.unknown or (self.refuted and "the step breaks another condition") or None
+        return {
+            "law": condition.name,
+            "clause": condition.clause,
+            "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
+            "paths": self.paths[condition],
+            "seconds": round(seconds_each * self.paths[condition], 3),
+            "unknown": None if refuted else unknown,
+            "refuted": refuted,
+        }
+
+
+def prove_obligation(
+    name: str,
+    bounds: Bounds = Bounds(),  # noqa: B008 - it is immutable
+    timeout: float = 300.0,
+    hear: Hearer | None = None,
+    roles: Roles = Roles(),
+) -> dict[str, Any]:
+    """Prove one obligation, up to its first counterexample. Return the result as JSON."""
+    obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES)
+    results = _Results(name, ClaimSolver(timeout, hear))
+    started, judging, count, shapes = time.process_time(), 0.0, 0, set()
+    paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles))
+    with substituted(), closing(paths):
+        try:
+            for path in paths:
+                count, begun = count + 1, time.process_time()
+                shapes.add(tuple(path.picks.items()))
+                results.add(path)
+                judging += time.process_time() - begun
+                if results.refuted:
+                    break
+        except UndecidedError as error:
+            results.unknown = str(error)
+    if not (results.unknown or results.refuted or results.possible):
+        results.unknown = "no state takes this step, so nothing is proved of it"
+    seconds, seconds_each = time.process_time() - started, judging / (results.paths.total() or 1)
+    judged = [each for each in results.paths if each in results.possible]
+    return {
+        "step": name,
+        "shapes": len(shapes),
+        "paths": count,
+        "seconds": round(seconds, 3),
+        "drawing": round(max(0.0, seconds - judging), 3),
+        "unknown": results.unknown,
+        "laws": [results.as_json(each, seconds_each) for each in judged],
+        "constants": sorted(results.constants),
+    }

@@ -1,0 +1,173 @@
+"""Any number of records as one value, on which the real `Span` runs.
+
+A record is known by where it comes from: an offset of a segment, or a place in a request's batch.
+"""
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple, Protocol
+
+from malachi_model.checker.prove.integers import NotSymbolicError, is_symbolic
+from malachi_model.checker.prove.stand_ins import SymbolicLength
+from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.vocabulary import Record, SegmentId
+
+
+class Piece(NamedTuple):
+    """Consecutive records of a segment from the offset `first`, or of a batch from that place."""
+
+    source: SegmentId | RequestId
+    first: int
+    length: int
+
+
+class Contents(Protocol):
+    """Answers the questions about records that their positions do not answer."""
+
+    def size_of(self, piece: Piece) -> int:
+        """Return how many bytes the records of a piece take."""
+
+    def key_of(self, source: SegmentId | RequestId) -> bytes:
+        """Return the key of a record."""
+
+    def find(self, piece: Piece, request: RequestId) -> int | None:
+        """Return the place in a piece of a request's first record there, or None."""
+
+    def one_of(self, piece: Piece) -> tuple[int, Record]:
+        """Return any one record of a piece that is not empty, and its place in the piece."""
+
+
+class Chunk:
+    """What a loop gets for all records of one piece: it can only sum sizes and look at a key."""
+
+    def __init__(self, contents: Contents, piece: Piece) -> None:
+        self._contents, self._piece = contents, piece
+
+    @property
+    def key(self) -> bytes:
+        """The key of a record. All records of a batch have the same."""
+        return self._contents.key_of(self._piece.source)
+
+    def encoded_size(self) -> int:
+        """Return how many bytes all these records take."""
+        return self._contents.size_of(self._piece)
+
+
+class Run(SymbolicLength):
+    """A tuple of any length, as pieces that may be empty. `Records` and `Requests` are such."""
+
+    def __init__(self, contents: Contents, *pieces: Piece) -> None:
+        self.contents, self.pieces = contents, pieces
+        self.size = sum(piece.length for piece in pieces)
+
+    def __bool__(self) -> bool:
+        return self.size > 0
+
+    def __add__(self, other: object) -> "Run":
+        pieces = list(self.pieces)
+        for piece in self._known_pieces(other):
+            if pieces and _continues(pieces[-1], piece):
+                pieces[-1] = pieces[-1]._replace(length=pieces[-1].length + piece.length)
+            else:
+                pieces.append(piece)
+        return type(self)(other.contents if isinstance(other, Run) else self.contents, *pieces)
+
+    def __radd__(self, other: object) -> "Run":
+        return type(self)(self.contents, *self._known_pieces(other)) + self
+
+    def _known_pieces(self, other: object) -> tuple[Piece, ...]:
+        pieces = pieces_of(other, type(self))
+        if pieces is None:
+            raise NotSymbolicError("records of the log are joined with others")
+        return pieces
+
+    def __getitem__(self, part: slice | int) -> Any:  # noqa: ANN401 - as for a tuple
+        if not isinstance(part, slice):
+            if len(self.pieces) != 1 or not isinstance(self, Records):
+                raise NotSymbolicError("a log is indexed by something other than a slice")
+            return Chunk(self.contents, self.pieces[0])
+        if part.step is not None:
+            raise NotSymbolicError("a log is sliced with a step")
+        if not self.pieces:
+            return self
+        low, high = self._from_start(part.start, 0), self._from_start(part.stop, self.size)
+        high = high if high >= low else low  # noqa: FURB136 - `max` would branch on equality too
+        pieces = []
+        for piece in self.pieces:
+            first, last = _within(low, piece.length), _within(high, piece.length)
+            if is_symbolic(last - first) or last != first:
+                pieces.append(Piece(piece.source, piece.first + first, last - first))
+            low, high = low - piece.length, high - piece.length
+        return type(self)(self.contents, *pieces)
+
+    def _from_start(self, index: int | None, default: int) -> int:
+        if index is None:
+            return default
+        return index if index >= 0 else index + self.size
+
+    def __eq__(self, other: object) -> bool:
+        if other is not self:
+            raise NotSymbolicError("records are compared by their values")
+        return True
+
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
+
+
+class Records(Run):
+    """The records of a span or of a batch."""
+
+    def __iter__(self) -> Iterator[Chunk]:
+        return (Chunk(self.contents, piece) for piece in self.pieces)
+
+    def enumerated(self, start: int) -> Iterator[tuple[int, Record]]:
+        """Yield any one record of each piece with its index. It stands for all of the piece."""
+        for piece in self.pieces:
+            if piece.length > 0:
+                place, record = self.contents.one_of(piece)
+                yield start + place, record
+            start += piece.length
+
+
+class Requests(Run):
+    """The request of each record of a span."""
+
+    def __iter__(self) -> Iterator[RequestId]:
+        raise NotSymbolicError("a loop goes through the requests of a log")
+
+    def __contains__(self, request: RequestId) -> bool:
+        return self._find(request) is not None
+
+    def index(self, request: RequestId) -> int:
+        """Return the index of a request's first record."""
+        found = self._find(request)
+        if found is None:
+            raise ValueError("the request is not in the span")
+        return found
+
+    def _find(self, request: RequestId) -> int | None:
+        before = 0
+        for piece in self.pieces:
+            place = self.contents.find(piece, request)
+            if place is not None:
+                return before + place
+            before += piece.length
+        return None
+
+
+def pieces_of(value: object, kind: type[Run]) -> tuple[Piece, ...] | None:
+    """Return the pieces of records or requests, or None if the value is neither that nor empty."""
+    if isinstance(value, kind):
+        return value.pieces
+    return () if type(value) is tuple and not value else None
+
+
+def _continues(one: Piece, other: Piece) -> bool:
+    """Whether two pieces are adjacent for all values of the unknowns."""
+    gap = other.first - one.first - one.length
+    return one.source is other.source and not is_symbolic(gap) and gap == 0
+
+
+def _within(index: int, length: int) -> int:
+    """Return the nearest integer from 0 to `length`. Bounds that are known cost no branch."""
+    if index >= 0:
+        return index if index <= length else length  # noqa: FURB136 - as above
+    return 0

@@ -1,0 +1,27 @@
+"""A process that proves the obligations named on its standard input, for `proof_run`."""
+
+import json
+import signal
+import sys
+from pathlib import Path
+
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.prove.solving import QueryWriter
+from malachi_model.checker.prove.target.proof import prove_obligation
+from malachi_model.checker.prove.target.scene import Bounds
+
+
+def main() -> None:
+    """Write the result of each obligation as one line of JSON."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # an interrupt is for whoever started this
+    answers, sys.stdout = sys.stdout, sys.stderr  # a role may print
+    given = json.loads(sys.argv[1])
+    asked, defect = given["asked"], given["defect"] and target_defect_named(given["defect"])
+    bounds, folder = Bounds(asked["replicas"], asked["segments"]), asked["scripts"]
+    roles = defect.roles if defect else Roles()
+    for name in map(str.strip, sys.stdin):
+        hear = None if folder is None else QueryWriter(Path(folder), name).write_query
+        result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
+        answers.write(json.dumps(result) + "\n")
+        answers.flush()

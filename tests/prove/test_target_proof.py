@@ -1,0 +1,212 @@
+"""The proof of the target protocol: it holds, it is complete, and it fails where it should."""
+
+import json
+from dataclasses import dataclass
+from random import Random
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import target as command
+from malachi_model.checker.model.network.guarantees import GUARANTEES
+from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.target import arbitrary, invariant, lemmas
+from malachi_model.checker.prove.target.conditions import guarantee_of
+from malachi_model.checker.prove.target.constants import untested_constants
+from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
+from malachi_model.checker.prove.target.proof import prove_obligation
+from malachi_model.checker.prove.target.records import Piece, Records, Requests
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.target import messages
+from malachi_model.reference.target.values import RequestId, Span
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+from tests.support.target_edits import EDITS, LARGE, edited, seeded
+
+PROVE = ["prove", "--protocol", "target", "--jobs", "1"]
+
+
+def refuted_by(result):
+    return [law for law in result["laws"] if law["verdict"] == "refuted"]
+
+
+@pytest.mark.slow
+def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(capsys):
+    code = run([*PROVE, "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+
+    assert (code, report["verdict"]) == (Exit.OK, "proved")
+    assert [each["step"] for each in report["steps"]] == list(obligations())
+    of_roles = [each for each in report["steps"] if each["step"] not in lemmas.LEMMAS]
+    shown = {law["law"] for each in of_roles for law in each["laws"]}
+    assert {guarantee_of(kind).name for kind in GUARANTEES if GUARANTEES[kind]} <= shown
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("a-blank-store-votes-large", "a-deleted-copy-forgets-its-fence-large")
+@pytest.mark.parametrize(
+    ("name", "is_large"),
+    [
+        pytest.param(name, is_large, id=f"{name}-{'large' if is_large else 'always'}")
+        for name in EDITS
+        for is_large in (False, True)
+    ],
+)
+def test_an_edit_that_breaks_the_theorem_is_refuted(name, is_large):
+    with seeded(name, is_large=is_large):
+        assert refuted_by(prove_obligation(EDITS[name].obligation))
+
+
+@pytest.mark.slow
+def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_screen(capsys):
+    with seeded("a-blank-store-votes", is_large=True):
+        (law,) = refuted_by(prove_obligation("a store gets Fence"))
+    command.print_counterexample(law)
+    shown = capsys.readouterr().out
+
+    assert shown.startswith("REFUTED where a store gets Fence: Fenced guarantees:")
+    assert "sends to f1: Fenced(" in shown
+    assert any(word.isdigit() and int(word) > LARGE for word in shown.replace(">", " ").split())
+    assert shown.count("\n") <= 24
+
+
+def test_there_is_an_obligation_for_each_role_and_each_message_that_it_takes():
+    names = obligations()
+    takes = {
+        "store": messages.ToStore,
+        "vnode": messages.ToVnode,
+        "frontend": messages.ToFrontend,
+        "coordinator": messages.ToCoordinator,
+    }
+    for role, kinds in takes.items():
+        for event in (*(kind.__name__ for kind in get_args(kinds)), "Tick", "Start"):
+            assert f"a {role} gets {event}" in names
+    assert "a store gets Damage" in names
+
+
+def test_a_new_message_without_a_guarantee_is_an_error(monkeypatch):
+    @dataclass
+    class Truncate:
+        end: int
+
+    monkeypatch.setattr(messages, "Message", messages.Message | Truncate)
+
+    with pytest.raises(IncompleteError, match="Truncate has no guarantee"):
+        obligations()
+    (result,) = command.prove_target((), ProofSetup(), None, 1)
+    assert "Truncate" in result["unknown"]
+
+
+def test_a_message_that_the_proof_cannot_choose_is_an_error(monkeypatch):
+    monkeypatch.delitem(arbitrary.MESSAGES, messages.Tail)
+
+    with pytest.raises(IncompleteError, match="a store takes Tail"):
+        obligations()
+
+
+def test_a_step_whose_time_is_used_up_is_not_proved():
+    result = prove_obligation("a store gets Append", timeout=0.001)
+
+    assert result["unknown"] is not None
+    assert all(law["verdict"] == "unknown" for law in result["laws"])
+
+
+@pytest.mark.slow
+def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
+    with edited("producing", "last = stored.offset + ", "last = int(stored.offset) + "):
+        result = prove_obligation("a frontend gets Stored")
+
+    assert "cannot run on unknown values" in result["unknown"]
+
+
+def test_a_step_that_no_state_takes_is_not_proved(monkeypatch):
+    monkeypatch.setitem(lemmas.LEMMAS, "impossible", _impossible)
+
+    assert "no state takes this step" in prove_obligation("impossible")["unknown"]
+
+
+def _impossible(scene):
+    scene.assume(False)
+    lemmas.conclude(scene)
+
+
+def test_the_theorem_is_false_without_its_premise_on_lost_copies(monkeypatch):
+    monkeypatch.setitem(lemmas.LEMMAS, "without the premise", _without_the_premise)
+
+    assert refuted_by(prove_obligation("without the premise"))
+
+
+def _without_the_premise(scene):
+    with pytest.MonkeyPatch.context() as patch:
+        lemmas.conclude(scene)
+        scene.claims.clear()
+        it = scene.before.segment(scene.segment_ids[0])
+        patch.setattr(invariant, "majority", lambda _: True)
+        scene.require(invariant.a_durable_record_stays_stored, it, scene.integer("end"))
+
+
+def test_a_large_constant_that_no_unknown_was_compared_with_is_reported():
+    assert untested_constants(()) == []
+    with edited("topics", "last.seal.end, kept,", "last.seal.end, kept[-1000:],"):
+        (said,) = untested_constants(())
+        assert "topics.expire has the constant -1,000" in said
+        assert untested_constants({999}) == []
+
+
+@pytest.mark.slow
+def test_a_part_of_the_proof_is_not_the_theorem(capsys):
+    assert run([*PROVE, "Joined"]) == Exit.UNDETERMINED
+    assert "UNKNOWN the theorem: it needs the other" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("arguments", ["nothing", "--list", "--mode raft", "--defect D02"])
+def test_what_the_proof_of_the_target_cannot_do_is_refused_in_one_line(arguments, capsys):
+    assert run([*PROVE, *arguments.split()]) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1
+
+
+# The stand-in for records, against tuples.
+
+
+class PlainContents:
+    """Each record is its source and its place there. The n-th request has the offsets 2n, 2n+1."""
+
+    def find(self, piece, request):
+        """The place of a request's first record in a piece."""
+        requests = [request_of(each) for each in records_in(piece)]
+        return requests.index(request) if request in requests else None
+
+
+def records_in(*pieces):
+    return tuple((it.source, it.first + place) for it in pieces for place in range(it.length))
+
+
+def request_of(record):
+    source, place = record
+    return source if isinstance(source, RequestId) else RequestId("p1", place // 2)
+
+
+def both_spans(dice):
+    source = dice.choice([SegmentId(RangeId("t", 0), 0), RequestId("p1", dice.randrange(4))])
+    start, piece = dice.randrange(6), Piece(source, dice.randrange(6), dice.randrange(5))
+    records, contents = records_in(piece), PlainContents()
+    stand_in = Span(start, Records(contents, piece), Requests(contents, piece))
+    return Span(start, records, tuple(map(request_of, records))), stand_in
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_span_of_pieces_behaves_like_a_span_of_tuples(seed):
+    dice = Random(seed)
+    for _ in range(150):
+        real, stand_in = both_spans(dice)
+        for _ in range(4):
+            if dice.random() < 0.5:
+                more, more_pieces = both_spans(dice)
+                real, stand_in = real.followed_by(more), stand_in.followed_by(more_pieces)
+            else:
+                bounds = dice.randrange(-2, 9), dice.randrange(-2, 14)
+                real, stand_in = real.between(*bounds), stand_in.between(*bounds)
+            request = RequestId("p1", dice.randrange(5))
+            assert records_in(*stand_in.records.pieces) == real.records
+            assert (stand_in.start, stand_in.records.size) == (real.start, len(real.records))
+            assert stand_in.offset_of(request) == real.offset_of(request)
