@@ -159,7 +159,8 @@ class Drawer:
         nodes: tuple[Address, ...] = layout.coordinators
         if not dice.chance(self.mix.focus.coordinating):
             vnodes = sorted(layout.settings.tokens)
-            single = (dice.choice([*layout.frontends, *layout.coordinators, *vnodes]),)
+            store = dice.choice(layout.brokers)
+            single = (dice.choice([*layout.frontends, *layout.coordinators, *vnodes, store]),)
             nodes = layout.frontends if dice.chance(0.4) else single
         for node in nodes:
             if node not in self.network.stopped and self._held_until.get(node, 0) <= self._step:
