@@ -1,21 +1,24 @@
 """How many defects that were written without sight of scopes or runs does `check` catch?
 
-    python -m bench.blind_defects [--only-runs] [NAME...]
+    python -m bench.blind_defects [--target] [--only-runs] [NAME...]
 
 Each defect of `blind_defects.toml` is made as an edit of a copy of the source. Only a broken
-invariant counts, and no changed number.
+invariant counts, and no changed number. `--target` takes the defects of the target's roles, in
+`blind_target_defects.toml`.
 """
 
 import argparse
 import json
-import time
+import os
 import tomllib
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 
 from bench.checkouts import Checkout
 
 DEFECTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))["defect"]
+OF_THE_TARGET = Path(__file__).with_name("blind_target_defects.toml")
 
 
 def text_with(defect: dict[str, str], root: Path) -> str:
@@ -43,18 +46,32 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--only-runs", action="store_true", help="leave out the searches")
-    given, results = parser.parse_args(), []
-    command = ("simulate", "--repaired") if given.only_runs else ("check", "-x")
+    parser.add_argument("--target", action="store_true", help="edit the target's roles")
+    given = parser.parse_args()
+    defects = DEFECTS
+    command = ["simulate", "--repaired"] if given.only_runs else ["check", "-x"]
+    if given.target:
+        defects = tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]
+        command = [*(["simulate"] if given.only_runs else command), "--protocol", "target"]
+    results, seconds = [], []
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
-        for defect in (each for each in DEFECTS if each["name"] in given.names or not given.names):
-            begun = time.monotonic()
+        for defect in (each for each in defects if each["name"] in given.names or not given.names):
+            begun = cpu_seconds_of_children()
             with copy.edited(defect["file"], text_with(defect, copy.root)):
                 found = broken_invariant(copy, *command)
             results.append(bool(found))
-            spent = time.monotonic() - begun
-            print(f"{defect['name']:<40} {spent:5.0f} s  {found or 'MISSED'}", flush=True)
-    print(f"{sum(results)} of {len(results)} caught")
+            seconds.append(cpu_seconds_of_children() - begun)
+            print(f"{defect['name']:<48} {seconds[-1]:5.0f} CPU s  {found or 'MISSED'}", flush=True)
+    print(
+        f"{sum(results)} of {len(results)} caught, after {median(seconds):.1f} CPU s at the median"
+    )
+
+
+def cpu_seconds_of_children() -> float:
+    """Return the CPU time of all commands that have ended."""
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 if __name__ == "__main__":
