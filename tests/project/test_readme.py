@@ -1,4 +1,4 @@
-"""The README installs the command, and its numbers are those of the program."""
+"""The README's examples work, and its numbers and those of the bugs' page are the program's."""
 
 import os
 import re
@@ -18,6 +18,7 @@ from malachi_model.checker.model.scopes import counts
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
+PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
 
 
 @pytest.mark.slow
@@ -40,26 +41,37 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
 
 
-def test_the_readme_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
+def test_the_python_of_the_readme_runs() -> None:
+    (example,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
+
+    exec(example, {})  # noqa: S102 - it is our own, and ends with an assertion
+
+
+def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:
+    reproduced = sum(each.evidence == "run" for each in BUGS.values())
+
+    assert f"has {len(BUGS)} known bugs" in README
+    assert f"We reproduced {reproduced} of the bugs" in README
+
+
+def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
     evidence = Counter(each.evidence for each in BUGS.values())
+    reachable = sum(each.hole is not None for each in BUGS.values())
 
-    assert f"We ran {evidence['run']} of the {len(BUGS)} on" in README
-    assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in README
-    assert f"has {len(HOLES)} holes" in README
-    assert (
-        f"Malachi can reach {sum(each.hole is not None for each in BUGS.values())} of them"
-        in README
-    )
-    assert f"[{len(REPAIRS)} repairs]" in README
+    assert f"We ran {evidence['run']} of the {len(BUGS)} on" in PAGE_OF_BUGS
+    assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in PAGE_OF_BUGS
+    assert f"has {len(HOLES)} holes" in PAGE_OF_BUGS
+    assert f"Malachi can reach {reachable} of them" in PAGE_OF_BUGS
+    assert f"[{len(REPAIRS)} repairs]" in PAGE_OF_BUGS
 
 
-def test_the_readme_counts_the_holes_that_lose_records() -> None:
+def test_the_manual_counts_the_holes_that_lose_records() -> None:
     recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
     breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
     breaches |= {(each.law, each.name) for each in FINDINGS}
     losing = holes_causing({it for it in breaches if it[0] in LOSSES})
 
-    assert f"{len(losing)} of them lost acknowledged records" in README
+    assert f"{len(losing)} of them lost acknowledged records" in PAGE_OF_BUGS
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])
