@@ -345,6 +345,13 @@ class Program:
         for file in self._files:
             file.close()
 
+    def kill(self) -> None:
+        """End the program without a warning, as a crash does, and close the streams."""
+        if self._child is not None:
+            stop_child(self._child, 0)
+        for file in self._files:
+            file.close()
+
 
 def start_over_pipes(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:
     """Start an adapter, and return a channel to it over its standard input and output."""

@@ -43,6 +43,10 @@ class Roles:
             case Coordinator():
                 return self.coordinator(node, event)
 
+    def step_at(self, _name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Let the node of this name take one step. Only a role in another process needs a name."""
+        return self.step(node, event)
+
 
 @dataclass(frozen=True, slots=True)
 class OldTopic:

@@ -106,7 +106,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     if failed.broken & service:
         lines = failed.lines()
     best, budget = failed, MOST_SHRINKING_STEPS
-    for size in _sizes(len(lines)):
+    for size in stretch_sizes(len(lines)):
         start = len(lines) - size
         while start > -size and budget > 0:
             run, kept = _play_loosely(failed.player, lines[: max(start, 0)] + lines[start + size :])
@@ -117,7 +117,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     return best
 
 
-def _sizes(length: int) -> Iterator[int]:
+def stretch_sizes(length: int) -> Iterator[int]:
     """Yield the lengths of the stretches to remove. One removal can allow another, so 1 repeats."""
     while (length := length // 2) > 1:
         yield length
@@ -130,19 +130,24 @@ def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Li
     player = Player(network.layout, network.roles, judges_messages=judges_messages)
     kept: list[Line] = []
     with playing(player, "a shorter form of the run"):
-        for line, message in lines:
-            if isinstance(line, Serve):
-                kept.append((line, None))
-                Service(player, line).play()
-                continue
-            action: Action | None = line
-            if isinstance(line, Deliver | Drop):
-                found = _most_like(player, line.id, message)
-                action = None if found is None else replace(line, id=found)
-            if action is not None and player.network.is_possible(action):
-                kept.append((action, message))
-                player.do(action)
+        take_loosely(player, lines, kept)
     return Run(player, tuple(line for line, _ in kept)), kept
+
+
+def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> None:
+    """Play those lines that can still happen, and add each to `kept` before it is played."""
+    for line, message in lines:
+        if isinstance(line, Serve):
+            kept.append((line, None))
+            Service(player, line).play()
+            continue
+        action: Action | None = line
+        if isinstance(line, Deliver | Drop):
+            found = _most_like(player, line.id, message)
+            action = None if found is None else replace(line, id=found)
+        if action is not None and player.network.is_possible(action):
+            kept.append((action, message))
+            player.do(action)
 
 
 def _most_like(player: Player, wanted: MessageId, message: Message | None) -> MessageId | None:

@@ -140,7 +140,7 @@ class Network:
     ) -> Played:
         """Let a node take a step: from its state, or from what a fault has `left` of it."""
         before = self.nodes[node]
-        self.nodes[node], sends = self.roles.step(before if left is None else left, event)
+        self.nodes[node], sends = self.roles.step_at(node, before if left is None else left, event)
         sent = tuple([self._send(node, to, message) for to, message in sends])
         return Played(
             action, event.message if type(event) is Delivery else None, node, before, sent
