@@ -1,0 +1,224 @@
+"""What `conform run`, `serve` and `init` do with `--role`."""
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from malachi_model.checker.conform.channel import Line, format_transcript
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError, start_over_pipes
+from malachi_model.checker.conform.reports.summary import shell_command
+from malachi_model.checker.conform.reports.terminal import last_lines
+from malachi_model.checker.conform.roles import runs
+from malachi_model.checker.conform.roles.programs import Process, ProgramError, Programs
+from malachi_model.checker.conform.roles.runs import Failure, Play
+from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
+from malachi_model.checker.conform.selection import name_matches
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
+from malachi_model.checker.model.cases.case_types import Heading, TargetCase
+from malachi_model.checker.model.cases.target_cases import case_of_run, script_of
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import progress_line, say, write_file
+from malachi_model.checker.support.wording import counted, printable
+
+
+@dataclass(frozen=True, slots=True)
+class RoleOptions:
+    """The options of `conform run` that apply to a role."""
+
+    role: str
+    argv: tuple[str, ...]
+    reference: bool
+    only: tuple[str, ...]
+    files: tuple[Path, ...]
+    walks: int | None
+    seed: int
+    no_shrink: bool
+    save: Path | None
+    junit_path: Path | None
+    transcript_path: Path | None
+    start_ms: int
+    turn_ms: int
+
+    def starter(self) -> Callable[[], Process]:
+        """Return the function that starts one process of the program."""
+        if self.reference == bool(self.argv):
+            raise CommandError("with --role, give either a PROGRAM after --, or --reference")
+        if self.reference:
+            return partial(RoleServer, self.role)
+        limits = replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms)
+        return partial(start_over_pipes, self.argv, limits)
+
+    def command(self, *selection: str) -> str:
+        """Return the command that tests the same program in some runs."""
+        program = ["--reference"] if self.reference else ["--", *self.argv]
+        words = ["malachi-model", "conform", "run", "--role", self.role, *selection, *program]
+        return shell_command(words)
+
+
+@dataclass(slots=True)
+class Results:
+    """The runs that have passed, and the one that has failed. No run is played after that."""
+
+    passed: list[str] = field(default_factory=list)
+    failed: tuple[str, Failure] | None = None
+
+
+def run_role(asked: RoleOptions) -> int:
+    """Test a program in one role, and return the exit code."""
+    start, plays = asked.starter(), selected_plays(asked)
+    with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
+        programs = Programs(asked.role, start, Path(root))
+        try:
+            results = play_all(asked, programs, plays)
+        except StartError as error:
+            raise CommandError(f"{error}; no {asked.role} was judged") from None
+        finally:
+            programs.close()
+    if results.failed is None:
+        count = counted(len(results.passed), "run")
+        say(f"the {asked.role} passes {count}, in which it answered {programs.events:,} events")
+    else:
+        report_failure(asked, *results.failed)
+        say(f"the {asked.role} fails, after {len(results.passed)} of {len(plays)} runs had passed")
+    write_transcript(
+        asked, programs.lines if results.failed is None else results.failed[1].transcript
+    )
+    if asked.junit_path is not None:
+        write_file(asked.junit_path, junit_report(asked.role, results))
+    return Exit.OK if results.failed is None else Exit.BROKEN
+
+
+def selected_plays(asked: RoleOptions) -> dict[str, Play]:
+    """Return the runs that the options select, by their names."""
+    if asked.files:
+        plays = {str(path): saved_play(path) for each in asked.files for path in cases_in(each)}
+    else:
+        count = runs.RANDOM_RUNS if asked.walks is None else asked.walks
+        plays = runs.default_plays(asked.seed, count)
+    for pattern in asked.only:
+        if not any(name_matches(name, (pattern,)) for name in plays):
+            raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
+    if not plays:
+        raise CommandError("no run is selected: --scenarios names no case", Exit.NOTHING)
+    return {name: play for name, play in plays.items() if name_matches(name, asked.only)}
+
+
+def cases_in(path: Path) -> list[Path]:
+    """Return a file, or the cases in a folder."""
+    return sorted(path.glob("*.toml")) if path.is_dir() else [path]
+
+
+def saved_play(path: Path) -> Play:
+    """Read a case of the target protocol."""
+    try:
+        case = load_case(path)
+        if not isinstance(case, TargetCase):
+            raise CommandError(f"{path} has no [target]: --role plays cases of the target protocol")
+        script = script_of(case)
+    except CaseError as error:
+        raise CommandError(str(error)) from None
+    except MalformedError as error:
+        raise CommandError(f"{path}: {error}") from None
+    return partial(runs.play_saved, script.layout, script.steps)
+
+
+def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
+    """Play the runs up to the first that fails, and shrink that one."""
+    results, remarks = Results(), []
+    with progress_line() as show:
+        for name, play in plays.items():
+            if show is not None:
+                show(f"{len(results.passed)}/{len(plays)} {name}")
+            try:
+                trial = play(programs)
+            except ProgramError as error:
+                write_transcript(asked, programs.lines)
+                raise program_error(error, name) from None
+            if (failure := trial.failure) is not None:
+                results.failed = (
+                    name,
+                    failure if asked.no_shrink else runs.shrink(failure, programs),
+                )
+                break
+            results.passed.append(name)
+            if trial.remark:
+                remarks.append(f"{name}: {trial.remark}")
+    for remark in remarks:
+        say(printable(remark))
+    return results
+
+
+def program_error(error: ProgramError, name: str) -> CommandError:
+    """Return the one line for a program that hangs, dies or writes nonsense."""
+    said = f"{error.outcome}: in the run {name}, {error}"
+    if NO_MESSAGE in said:
+        said += "; standard output is for answers alone: write logs to standard error"
+    return CommandError(said, Exit.BROKEN, last_lines(error.complaints))
+
+
+def report_failure(asked: RoleOptions, name: str, failure: Failure) -> None:
+    """Print a failing run and the command that plays it again, and save it if that is asked."""
+    say(printable(f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"))
+    for line in failure.lines():
+        say(printable(line))
+    if asked.save is not None:
+        stem = f"{asked.role}-{Path(name).stem.removeprefix(f'{asked.role}-')}"
+        path = asked.save / f"{stem}.toml"
+        case = case_of_run(failure.run, Heading(stem, printable(failure.title)))
+        # The breach is the program's, so the case must not expect it of the reference.
+        write_file(path, case_to_toml(replace(case, breaks=None)), parents=True)
+        selection = ["--scenarios", str(path)]
+    elif asked.files:
+        selection = ["--scenarios", name]
+    elif name.startswith("random-"):
+        selection = ["--seed", name.removeprefix("random-"), "--walks", "1", "--only", name]
+    else:
+        selection = ["--only", name]
+    say(f"again: {asked.command(*selection)}")
+
+
+def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
+    """Write the lines of one run, if that is asked."""
+    if asked.transcript_path is not None:
+        write_file(asked.transcript_path, format_transcript(lines).decode(errors="replace"))
+
+
+def junit_report(role: str, results: Results) -> str:
+    """Return a JUnit file with a test case for each run that was played."""
+    cases = [ci_formats.junit_case(printable(name), role, seconds=None) for name in results.passed]
+    if results.failed is not None:
+        name, failure = results.failed
+        text = "\n".join(map(printable, failure.lines()))
+        result = ci_formats.junit_failure(printable(failure.title), "fail", text)
+        cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
+    return ci_formats.junit_xml({"malachi-model conform": cases}, ("role", role), is_strict=True)
+
+
+def role_options(given: Mapping[str, Any]) -> RoleOptions:
+    """Collect the options of `conform run --role`."""
+    return RoleOptions(**{name: given[name] for name in RoleOptions.__dataclass_fields__})
+
+
+def serve_as(role: str, wrong: str | None) -> None:
+    """Run the reference of a role on standard input and output, perhaps with a defect."""
+    roles = Roles()
+    if wrong is not None:
+        defect = target_defect_named(wrong)
+        if defect is None or defect.role != role:
+            names = [each.name for each in TARGET_DEFECTS if each.role == role]
+            listing = "malachi-model defects --protocol target"
+            raise unknown_name(f"defect of the {role}", wrong, names, listing)
+        roles = defect.roles
+    try:
+        serve_role(RoleServer(role, roles), sys.stdin.buffer, sys.stdout.buffer)
+    except MalformedError as error:
+        raise CommandError(f"standard input, {error}") from None

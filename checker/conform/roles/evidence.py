@@ -1,0 +1,197 @@
+"""Judges a frontend or a coordinator: each message needs evidence among those that it has got.
+
+These two roles have many free choices, so nothing is demanded of a single step. The promises judge
+what they achieve, on the reference's stores and vnodes. The checks here find a message that is
+unsafe even if it happens to do no harm in this run.
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.programs import event_text
+from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.wording import envelope_text
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Delivery
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.values import Address, RequestId, Segment, Settings, Topic
+
+if TYPE_CHECKING:
+    from malachi_model.spec.vocabulary import SegmentId
+
+CLOSING = m.Fence | m.SendTail | m.RecordSeal
+FROM_FRONTEND = (
+    CLOSING | m.Append | m.Read | m.Locate | m.Fetch | m.OpenSegment | m.Operate | m.Forward
+)
+FROM_COORDINATOR = CLOSING | m.ListCopies | m.Remove | m.MoveReplica | m.Expire | m.ListTopics
+TABLE = "the table of messages"
+
+
+class Flaw(NamedTuple):
+    """Why a message may not be sent."""
+
+    clauses: str
+    reason: str
+
+
+class Evidence:
+    """Keeps all that one node has ever been told. A restart takes nothing away from that."""
+
+    def __init__(self, name: Address, exchange: Exchange) -> None:
+        self.name = name
+        self.exchange = exchange
+        self.operations: dict[RequestId, m.Operation] = {}
+        self.topics: set[Topic] = set()
+        self.versions: set[tuple[RequestId | None, int]] = set()
+        self.segments: dict[SegmentId, set[Segment]] = {}
+        self.fenced: set[m.Fenced] = set()
+        self.inventories: set[m.Inventory] = set()
+        self.absent: set[m.Absent] = set()
+        self.appended: dict[RequestId, set[SegmentId]] = {}
+        self.answered: set[RequestId] = set()
+        self.sent: set[m.Send] = set()
+
+    def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
+        """Return the node as it is, and what the program sends. Raises ClauseError."""
+        if isinstance(event, Delivery):
+            self._note(event.message)
+        passed = []
+        for send in self.exchange(event):
+            if send not in self.sent:
+                for clauses, reason in self._flaws(node, send):
+                    harm = f"at {event_text(event)}, {self.name} sends a message that {reason}"
+                    details = [f"forbidden: {envelope_text(self.name, *send)}"]
+                    raise ClauseError(clauses, harm, details)
+            elif isinstance(send.message, m.Response):
+                continue  # An answer is judged when it first leaves.
+            self._note_sent(send)
+            passed.append(send)
+        return node, tuple(passed)
+
+    def _note(self, message: m.Message) -> None:
+        match message:
+            case m.Request(request, operation):
+                self.operations[request] = operation
+            case m.View(request, topic):
+                self.versions.add((request, topic.version))
+                self.topics.add(topic)
+                for log in topic.logs.values():
+                    for segment in log.segments:
+                        self.segments.setdefault(segment.id, set()).add(segment)
+            case m.Fenced():
+                self.fenced.add(message)
+            case m.Inventory():
+                self.inventories.add(message)
+            case m.Absent():
+                self.absent.add(message)
+            case _:
+                return
+
+    def _note_sent(self, send: m.Send) -> None:
+        self.sent.add(send)
+        if isinstance(send.message, m.Append):
+            self.appended.setdefault(send.message.request, set()).add(send.message.segment.id)
+        elif isinstance(send.message, m.Response):
+            self.answered.add(send.message.request)
+
+    def _flaws(self, node: Node, send: m.Send) -> Iterator[Flaw]:
+        """Yield the flaws of a message. Each check relies on those before it."""
+        message, is_frontend = send.message, isinstance(node, Frontend)
+        if not isinstance(message, FROM_FRONTEND | m.Response if is_frontend else FROM_COORDINATOR):
+            yield Flaw(TABLE, "its role never sends")
+        if send.to not in _receivers(node.settings, message):
+            yield Flaw(TABLE, f"is not for {send.to}")
+        request = getattr(message, "request", None)
+        if request is not None and request not in self.operations:
+            yield Flaw("TGT-37", "names a request that it has not got")
+        segment = getattr(message, "segment", None)
+        if segment is not None and segment not in self.segments.get(segment.id, ()):
+            yield Flaw("TGT-37" if is_frontend else "TGT-46", "has a segment that no view showed")
+        yield from self._flaws_in_closing(node.settings, message)
+        yield from self._flaws_in_a_job(send) if is_frontend else self._flaws_in_upkeep(send)
+
+    def _flaws_in_closing(self, settings: Settings, message: m.Message) -> Iterator[Flaw]:
+        match message:
+            case m.RecordSeal(_, segment_id, end, size):
+                disks = {
+                    each.disk
+                    for each in self.fenced
+                    if (each.segment_id, each.end, each.size) == (segment_id, end, size)
+                }
+                if 2 * len(disks) <= settings.replicas:
+                    yield Flaw("TGT-18", "has an end and a size that no majority has reported")
+            case m.SendTail(segment, start, to):
+                if start < segment.start or all(it.broker != to for it in settings.first_disks):
+                    yield Flaw("TGT-19, TGT-49", "begins below its segment, or names no broker")
+            case _:
+                return
+
+    def _flaws_in_a_job(self, send: m.Send) -> Iterator[Flaw]:  # noqa: C901 - one case for each message
+        match send.message:
+            case m.Response(request) if request in self.answered:
+                yield Flaw("TGT-35", "is a second, different answer to one request")
+            case m.Append(request, segment, records):
+                asked = self.operations[request]
+                if not isinstance(asked, m.Produce) or asked.records != records:
+                    yield Flaw("TGT-38", "has other records than its request")
+                if segment.seal is not None or send.to != segment.primary.broker:
+                    yield Flaw("TGT-38", "does not go to the primary of a head")
+                earlier = self.appended.get(request, set()) - {segment.id}
+                if any(m.Absent(request, each) not in self.absent for each in earlier):
+                    yield Flaw("TGT-39", "has a batch that an earlier segment may have")
+            case m.Locate(_, segment) if segment.seal is None:
+                yield Flaw("TGT-39", "looks for a batch in a head")
+            case m.Read(_, segment, start, most) if start < segment.start or most < 1:
+                yield Flaw("TGT-36, TGT-41", "begins below its segment, or asks for no record")
+            case m.Operate(request, command, version):
+                if command != self.operations[request] or (request, version) not in self.versions:
+                    yield Flaw(
+                        "TGT-43", "has not its request's command, or the version of its view"
+                    )
+            case m.Forward(request, operation) if operation != self.operations[request]:
+                yield Flaw("TGT-37", "has another operation than its request")
+            case _:
+                return
+
+    def _flaws_in_upkeep(self, send: m.Send) -> Iterator[Flaw]:
+        match send.message:
+            case m.Expire(segment_id):
+                if all(each.seal is None for each in self.segments.get(segment_id, ())):
+                    yield Flaw("TGT-50", "names a segment that no view showed as sealed")
+            case m.MoveReplica() as move if not self._is_copied(move):
+                yield Flaw("TGT-49", "lists a disk that has reported no whole copy for this move")
+            case m.Remove(segment_id, None):
+                if not any(topic.has_expired(segment_id) for topic in self.topics):
+                    yield Flaw("TGT-51", "removes a copy that no view showed as expired")
+            case m.Remove(segment_id, moves):
+                if not any(
+                    each.moves == moves and all(disk.broker != send.to for disk in each.replicas)
+                    for each in self.segments.get(segment_id, ())
+                ):
+                    yield Flaw("TGT-51", "removes a copy that no view with these moves rules out")
+            case _:
+                return
+
+    def _is_copied(self, move: m.MoveReplica) -> bool:
+        ends = [
+            each.seal.end
+            for each in self.segments.get(move.segment_id, ())
+            if each.seal is not None and each.moves == move.moves and move.old in each.replicas
+        ]
+        reports = [it.copies.get(move.segment_id) for it in self.inventories if it.disk == move.new]
+        return bool(ends) and any(
+            report is not None
+            and report.status is not m.Status.DAMAGED
+            and report.end >= ends[0]
+            and report.move > move.moves
+            for report in reports
+        )
+
+
+def _receivers(settings: Settings, message: m.Message) -> list[Address]:
+    if isinstance(message, m.Response):
+        return [message.request.client]
+    if isinstance(message, m.ToStore):
+        return [disk.broker for disk in settings.first_disks]
+    return list(settings.tokens)

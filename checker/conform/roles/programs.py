@@ -1,0 +1,111 @@
+"""The program under test: a process and a folder for each node of its role."""
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Protocol
+
+from malachi_model.checker.conform.channel import ChannelError, Line
+from malachi_model.checker.conform.messages import Message
+from malachi_model.checker.conform.roles.envelopes import Init, event_line, read_answer
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.reference.target.events import Damage, Delivery
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.maps import Map
+
+
+class Process(Protocol):
+    """A channel to one process of the program."""
+
+    def exchange(self, message: Message) -> Message:
+        """Send a line, and return the answer. Raises ChannelError."""
+
+    def kill(self) -> None:
+        """End the process without a warning."""
+
+    def stderr_tail(self) -> bytes:
+        """Return the end of what it wrote on standard error."""
+
+
+class ProgramError(Exception):
+    """Raised when the program hangs, dies or writes nonsense."""
+
+    def __init__(self, outcome: str, text: str, complaints: bytes) -> None:
+        super().__init__(text)
+        self.outcome = outcome
+        self.complaints = complaints
+        """The end of what the program wrote on standard error."""
+
+
+def event_text(event: Event | Init) -> str:
+    """Name an event in a few words."""
+    match event:
+        case Delivery(sender, message):
+            return f"{wording.message_text(message)} from {sender}"
+        case Damage(segment_id):
+            return f"Damage of {segment_name(segment_id)}"
+        case _:
+            return type(event).__name__
+
+
+class Programs:
+    """Runs the nodes of one role. A process serves many runs, since a start is slow."""
+
+    def __init__(self, role: str, start: Callable[[], Process], root: Path) -> None:
+        self.role = role
+        self.events = 0
+        """How many events the program has answered."""
+        self.lines: list[Line] = []
+        """The lines of the current run."""
+        self._start = start
+        self._root = root
+        self._processes: dict[Address, Process] = {}
+
+    def boot(self, name: Address, first: Node, *, is_blank: bool, is_killed: bool) -> None:
+        """Let a node begin with its folder alone. `first` is its state in a new cluster."""
+        if is_killed and name in self._processes:
+            self._processes.pop(name).kill()
+        folder = self._root / name
+        if is_blank:
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(exist_ok=True)
+        if name not in self._processes:
+            self._processes[name] = self._start()
+        entries = first.entries if isinstance(first, Vnode) else Map()
+        if self.step(name, Init(self.role, str(folder), first.settings, entries)):
+            said = f"{name} sent messages at Init: send nothing before Start"
+            raise ProgramError("error/protocol", said, b"")
+
+    def step(self, name: Address, event: Event | Init) -> Sends:
+        """Tell a node of an event, and return what it sends, each message once."""
+        process, msg_id = self._processes[name], len(self.lines) // 2 + 1
+        line = event_line(name, event, msg_id)
+        self.lines.append((">", line))
+        try:
+            answer = process.exchange(line)
+            self.lines.append(("<", answer))
+            sends = read_answer(answer, name, msg_id)
+        except ChannelError as error:
+            raise self._failure(name, event, error.outcome, str(error)) from None
+        except MalformedError as error:
+            said = f"gave a malformed answer: {error}"
+            raise self._failure(name, event, "error/protocol", said) from None
+        self.events += 1
+        # The network repeats messages by itself. Doubling at each step would only flood it.
+        return tuple(dict.fromkeys(sends))
+
+    def _failure(self, name: Address, event: Event | Init, outcome: str, said: str) -> ProgramError:
+        process = self._processes.pop(name)
+        process.kill()
+        text = f"at {event_text(event)}, the {self.role} {name} {said}"
+        return ProgramError(outcome, text, process.stderr_tail())
+
+    def close(self) -> None:
+        """End all processes."""
+        while self._processes:
+            self._processes.popitem()[1].kill()

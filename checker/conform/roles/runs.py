@@ -1,0 +1,235 @@
+"""Plays judged runs in which a program has one role, and shrinks a run that fails."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+
+from malachi_model.checker.conform import channel
+from malachi_model.checker.conform.roles.evidence import Evidence
+from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, Monitor
+from malachi_model.checker.conform.roles.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.roles.shadows import StoreShadow, VnodeShadow
+from malachi_model.checker.model.defects.target.seeding import Arrangement
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.codecs import Step
+from malachi_model.checker.model.network.drawing import Drawer
+from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
+from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, first_nodes
+from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.random_runs import Line, Run, stretch_sizes, take_loosely
+from malachi_model.checker.model.network.service import Serve, Service
+from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError
+from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.reference.target.events import Start
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.store import BLANK, Store, blank
+from malachi_model.reference.target.values import Address
+
+MONITORS: Mapping[str, Callable[[Address, Exchange], Monitor]] = {
+    "store": StoreShadow,
+    "vnode": VnodeShadow,
+    "coordinator": Evidence,
+    "frontend": Evidence,
+}
+RANDOM_RUNS = 60
+"""How many random runs the default test has."""
+SHRINKING_SECONDS = 20
+SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
+
+
+class Cast:
+    """The program's nodes in one run."""
+
+    def __init__(self, programs: Programs, layout: Layout, *, kills: bool) -> None:
+        self.programs = programs
+        self.kills = kills
+        """Whether a crash ends the node's process. If not, `Init` alone makes it forget."""
+        self.first = {
+            name: node
+            for name, node in first_nodes(layout).items()
+            if type(node).__name__.lower() == programs.role
+        }
+        self.monitors = {
+            name: MONITORS[programs.role](name, partial(programs.step, name)) for name in self.first
+        }
+
+    def form(self) -> None:
+        """Start each node with an empty folder. What it sends at this start is lost."""
+        self.programs.lines = []
+        for name, node in self.first.items():
+            self.programs.boot(name, node, is_blank=True, is_killed=False)
+            if isinstance(node, Store):
+                self.monitors[name].step(
+                    blank(node.settings, node.disk.broker), Start(node.disk.id)
+                )
+            else:
+                self.monitors[name].step(node, Start(0))
+
+    def step(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Let one of the program's nodes take a step."""
+        if isinstance(event, Start):
+            is_blank = isinstance(node, Store) and node.disk.id == BLANK
+            self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=self.kills)
+        return self.monitors[name].step(node, event)
+
+
+@dataclass(frozen=True, slots=True)
+class MixedRoles(Roles):
+    """The reference's roles, and the program in the place of one."""
+
+    cast: Cast = field(kw_only=True)
+
+    def step_at(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Let the program or the reference take a node's step."""
+        if name in self.cast.monitors:
+            return self.cast.step(name, node, event)
+        return self.step(node, event)
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """A run that breaks a clause or a promise."""
+
+    run: Run
+    rule: str
+    """The clauses, or the invariant with its clause."""
+    harm: str
+    details: tuple[str, ...]
+    kills: bool
+    transcript: Sequence[channel.Line]
+
+    @property
+    def title(self) -> str:
+        """What is broken, and how, in one line."""
+        return f"This breaks {self.rule}: {self.harm}."
+
+    def lines(self) -> Iterator[str]:
+        """Yield the cluster, the steps and the harm."""
+        yield wording.layout_text(self.run.player.network.layout)
+        yield from wording.numbered([wording.line_text(*line) for line in self.run.lines()])
+        yield self.title
+        yield from (f"  {each}" for each in self.details)
+
+
+class Trial:
+    """One run with the program."""
+
+    def __init__(self, programs: Programs, layout: Layout, *, kills: bool) -> None:
+        self.cast = Cast(programs, layout, kills=kills)
+        self.roles = MixedRoles(cast=self.cast)
+        self.failure: Failure | None = None
+        self.remark = ""
+        """Why the run did not go as it is written, although nothing is broken."""
+
+    @contextmanager
+    def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
+        """Let a block play until the first failure, and keep that. Raises ProgramError."""
+        try:
+            yield
+        except ClauseError as error:
+            actions = [each.action for each in player.played]
+            # The action that raised is not among the played ones.
+            run = Run(player, (*actions, *filter(None, [player.current])))
+            self._fail(run, error.clauses, str(error), error.details)
+        except BreachError:
+            name, harm = player.breaches[0]
+            # A breach of service needs its phase whole: without some deliveries, any role fails.
+            steps = script() if name in SERVICE else [each.action for each in player.played]
+            answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
+            rule = f"{name} ({statement_of(name).clause})"
+            self._fail(Run(player, tuple(steps)), rule, harm, answers)
+
+    def _fail(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> None:
+        self.failure = Failure(run, rule, harm, details, self.cast.kills, self.cast.programs.lines)
+
+
+Play = Callable[[Programs], Trial]
+
+
+def play_race(race: Arrangement, programs: Programs) -> Trial:
+    """Play an arranged race, and then judge service."""
+    trial = Trial(programs, race.layout, kills=True)
+    stage = Stage(race.layout, trial.roles)
+    with trial.judging(stage.player, lambda: stage.script):
+        trial.cast.form()
+        try:
+            race.arrange(stage)
+        except StageError as error:
+            # A correct role may make other choices than those for which the race is written.
+            trial.remark = f"the race was not reached: {error}"
+        stage.end_faults(Serve(0, (TOPIC,)))
+    return trial
+
+
+def play_random(seed: int, programs: Programs) -> Trial:
+    """Draw and play the run of a seed."""
+    dice = Dice(seed)
+    focus = dice.choice(FOCUSES)
+    layout = draw_layout(dice, focus)
+    trial = Trial(programs, layout, kills=False)
+    drawer = Drawer(dice, Player(layout, trial.roles), draw_mix(dice, focus))
+    with trial.judging(drawer.player, lambda: drawer.script):
+        trial.cast.form()
+        drawer.play()
+    return trial
+
+
+def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Trial:
+    """Play those steps of a case that can happen: a corrected program may send other messages."""
+    for kills in (False, True):
+        trial = Trial(programs, layout, kills=kills)
+        player = Player(layout, trial.roles)
+        taken: list[Step] = []
+        with trial.judging(player, taken.copy):
+            trial.cast.form()
+            for step in steps:
+                if isinstance(step, Serve):
+                    taken.append(step)
+                    Service(player, step).play()
+                elif player.network.is_possible(step):
+                    taken.append(step)
+                    player.do(step)
+        if trial.failure is not None:
+            return trial
+    if len(taken) < len(steps):
+        trial.remark = f"{len(steps) - len(taken)} of its {len(steps)} steps could not happen"
+    return trial
+
+
+def default_plays(seed: int = 0, count: int = RANDOM_RUNS) -> dict[str, Play]:
+    """Return the arranged races and some random runs, by their names."""
+    plays: dict[str, Play] = {name: partial(play_race, race) for name, race in RACES.items()}
+    for each in range(seed, seed + count):
+        plays[f"random-{each}"] = partial(play_random, each)
+    return plays
+
+
+def shrink(failure: Failure, programs: Programs) -> Failure:
+    """Return a shorter run that breaks the same rule. Each candidate is played with the program."""
+    layout, lines = failure.run.player.network.layout, failure.run.lines()
+    deadline = time.monotonic() + SHRINKING_SECONDS
+    for size in stretch_sizes(len(lines)):
+        start = len(lines) - size
+        while start > -size and time.monotonic() < deadline:
+            trial = Trial(programs, layout, kills=failure.kills)
+            try:
+                _play_loosely(trial, layout, lines[: max(start, 0)] + lines[start + size :])
+            except ProgramError:
+                return failure  # What is found already says more, and each hang costs a timeout.
+            found = trial.failure
+            if found and found.rule == failure.rule and len(found.run.script) < len(lines):
+                failure, lines = found, found.run.lines()
+            start = min(start, len(lines)) - size
+    return failure
+
+
+def _play_loosely(trial: Trial, layout: Layout, lines: Sequence[Line]) -> None:
+    player = Player(layout, trial.roles)
+    kept: list[Line] = []
+    with trial.judging(player, lambda: [step for step, _ in kept]):
+        trial.cast.form()
+        take_loosely(player, lines, kept)

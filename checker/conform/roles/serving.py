@@ -1,0 +1,108 @@
+"""The reference as the program of a role. It keeps a node's durable fields in its folder."""
+
+import json
+from collections.abc import Iterable
+from pathlib import Path
+from typing import IO, Any
+
+from malachi_model.checker.conform.roles.envelopes import (
+    RECEIVED,
+    Init,
+    Line,
+    answer_line,
+    read_event,
+)
+from malachi_model.checker.model.calls.terms import MalformedError, parse_json_line, to_json_line
+from malachi_model.checker.model.network.codecs import Codecs, field_types
+from malachi_model.checker.model.network.nodes import Node, Roles
+from malachi_model.reference.target import store, vnode
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.events import Damage, Delivery
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.values import Address
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, VnodeId
+
+STATE_FILE = "state.json"
+CODECS = Codecs(is_brief=True)
+
+
+class RoleServer:
+    """One process of the reference. It is also a channel to itself, for a test without pipes."""
+
+    def __init__(self, role: str, roles: Roles = Roles()) -> None:
+        self.role = role
+        self.roles = roles
+        self._node: Node | None = None
+        self._file = Path()
+        self._codecs: dict[str, Any] = {}
+
+    def exchange(self, message: Line) -> Line:
+        """Return the answer to a line. Raises MalformedError."""
+        name, event, msg_id = read_event(message)
+        if isinstance(event, Init):
+            self._load(name, event)
+            return answer_line(name, (), msg_id)
+        before = self._node
+        if before is None:
+            raise MalformedError("the first line must be an Init")
+        is_foreign = isinstance(event, Delivery) and not isinstance(
+            event.message, RECEIVED[self.role]
+        )
+        if is_foreign or (isinstance(event, Damage) and self.role != "store"):
+            return answer_line(name, (), msg_id)
+        self._node, sends = self.roles.step(before, event)
+        if any(getattr(self._node, it) is not getattr(before, it) for it in before.DURABLE):
+            self._save()
+        return answer_line(name, sends, msg_id)
+
+    def _load(self, name: Address, init: Init) -> None:
+        if init.role != self.role:
+            raise MalformedError(f"this is a {self.role}, and Init asks for a {init.role}")
+        node = _first_state(name, init)
+        if not self._codecs:
+            types = field_types(type(node))
+            self._codecs = {field: CODECS.of(types[field]) for field in node.DURABLE}
+        self._file = Path(init.folder) / STATE_FILE
+        if self._file.exists():
+            saved = json.loads(self._file.read_bytes())
+            durable = {key: codec.decode(saved[key], key) for key, codec in self._codecs.items()}
+            node = replace(node, **durable)
+        self._node = node
+
+    def _save(self) -> None:
+        """Write the durable fields, all or nothing."""
+        saved = {key: codec.encode(getattr(self._node, key)) for key, codec in self._codecs.items()}
+        draft = self._file.with_suffix(".new")
+        draft.write_text(json.dumps(saved), "utf-8")
+        draft.replace(self._file)
+
+    def kill(self) -> None:
+        """Do nothing: there is no process to end."""
+
+    def stderr_tail(self) -> bytes:
+        """Return no bytes: it has no standard error of its own."""
+        return b""
+
+
+def _first_state(name: Address, init: Init) -> Node:
+    """Return the state of a node whose folder is empty."""
+    match init.role:
+        case "store":
+            return store.blank(init.settings, Broker(name))
+        case "vnode":
+            return replace(vnode.first_state(init.settings, VnodeId(name)), entries=init.entries)
+        case "coordinator":
+            return Coordinator(init.settings)
+        case _:
+            return Frontend(init.settings)
+
+
+def serve_role(server: RoleServer, lines: Iterable[bytes], out: IO[bytes]) -> None:
+    """Answer each line until the input ends. Raises MalformedError."""
+    for number, line in enumerate(lines, 1):
+        try:
+            out.write(to_json_line(server.exchange(parse_json_line(line))))
+        except MalformedError as error:
+            raise MalformedError(f"line {number}: {error}") from None
+        out.flush()

@@ -1,0 +1,300 @@
+"""Judges a store or a vnode by a shadow: the state that the clauses give it after the same events.
+
+The clauses leave these two roles few choices, and the shadow adopts each that the program makes.
+So the judges of the promises can read the shadow in the place of the program's own state. After
+each event that may change that state, harmless questions check that the two still agree.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Any, Generic, TypeVar
+
+from malachi_model.checker.conform.roles.envelopes import body_of
+from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.programs import event_text
+from malachi_model.checker.model.calls.terms import Term, to_json_bytes
+from malachi_model.checker.model.network.nodes import Event
+from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.wording import envelope_text, segment_text
+from malachi_model.checker.support.wording import cut_middle
+from malachi_model.reference.placing import domains_covered
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target import store, vnode
+from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Address, RequestId, Segment, Span, Topic
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+PROBE = Broker("probe")
+"""The sender of the harness's own questions."""
+QUESTIONS = (m.Read, m.Locate, m.SendTail, m.ListCopies, m.CheckDisk, m.Fetch, m.ListTopics)
+"""The messages that change no state."""
+MOST_DIFFERENCES = 4
+LONGEST_VALUE = 160
+CLAUSES: Mapping[type, str] = {
+    m.Append: "TGT-3 to TGT-6, TGT-8",
+    m.Replicate: "TGT-7",
+    m.Holds: "TGT-8",
+    m.Fence: "TGT-9",
+    m.SendTail: "TGT-10",
+    m.Remove: "TGT-13, TGT-14",
+    Damage: "TGT-14",
+    m.Read: "TGT-15",
+    m.Locate: "TGT-16",
+    m.ListCopies: "TGT-17",
+    m.CheckDisk: "TGT-24",
+    m.Fetch: "TGT-21",
+    m.ListTopics: "TGT-21",
+    m.OpenSegment: "TGT-22, TGT-23",
+    m.Formatted: "TGT-24",
+    m.RecordSeal: "TGT-25",
+    m.MoveReplica: "TGT-26",
+    m.Expire: "TGT-27",
+    m.Operate: "TGT-28 to TGT-31",
+    m.Forward: "TGT-32",
+    m.Joined: "TGT-33",
+    m.Handover: "TGT-34",
+}
+"""The clauses that say what a node does at each kind of event."""
+
+State = TypeVar("State", Store, Vnode)
+
+
+def cause_of(event: Event) -> object:
+    """Return the message that arrives, or the event itself if it is no message."""
+    return event.message if isinstance(event, Delivery) else event
+
+
+class Shadow(ABC, Generic[State]):
+    """Demands the messages that the clauses demand, in any order, and allows repetitions."""
+
+    def __init__(self, name: Address, exchange: Exchange) -> None:
+        self.name = name
+        self.exchange = exchange
+        self.sent: set[m.Send] = set()
+
+    def step(self, node: Any, event: Event) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
+        """Return the shadow after an event, and what the program sends. Raises ClauseError."""
+        sends = self.exchange(event)
+        after, due = self.follow(node, event, sends)
+        clauses = self.clauses(node, event, due)
+        self._compare(after, due, sends, clauses, f"at {event_text(event)}")
+        self.sent.update(sends)
+        if not isinstance(cause_of(event), QUESTIONS):
+            for question in self.probes(after, event):
+                asked = Delivery(PROBE, question, 0)
+                answers = self.exchange(asked)
+                when = f"asked {type(question).__name__} after {event_text(event)}"
+                self._compare(after, self.follow(after, asked, answers)[1], answers, clauses, when)
+                self.sent.update(answers)
+        return after, tuple(each for each in sends if each.to != PROBE)
+
+    def _compare(self, node: State, due: m.Sends, sends: m.Sends, clauses: str, when: str) -> None:
+        missing = [it for it in due if not any(self.does_for(node, each, it) for each in sends)]
+        unasked = [each for each in sends if not any(self.does_for(node, each, it) for it in due)]
+        # The network could have repeated any earlier message, so the node may do so too.
+        wrong = [each for each in unasked if each not in self.sent and not self.may_add(node, each)]
+        if not missing and not wrong:
+            return
+        details = [f"it sends:  {envelope_text(self.name, *each)}" for each in sends]
+        details = details or ["it sends nothing"]
+        details += [f"missing:   {envelope_text(self.name, *each)}" for each in missing]
+        details += [f"forbidden: {envelope_text(self.name, *each)}" for each in wrong]
+        for wanted in missing[:1]:
+            alike = [it for it in unasked if type(it.message) is type(wanted.message)]
+            for got in [it for it in alike if it.to == wanted.to][:1]:
+                places = _differences(body_of(wanted.message), body_of(got.message), "body")
+                details += islice(places, MOST_DIFFERENCES)
+        raise ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
+
+    @abstractmethod
+    def follow(self, node: State, event: Any, sends: m.Sends) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
+        """Return the shadow after an event, and the messages that are due."""
+
+    @abstractmethod
+    def clauses(self, node: State, event: Event, due: m.Sends) -> str:
+        """Name the clauses that decide a step."""
+
+    @abstractmethod
+    def probes(self, node: State, event: Event) -> Iterator[m.Message]:
+        """Yield the questions whose answers show what an event has left."""
+
+    @abstractmethod
+    def may_add(self, node: State, send: m.Send) -> bool:
+        """Whether a message is a retry that the node may send at any step."""
+
+    def does_for(self, _node: State, send: m.Send, due: m.Send) -> bool:
+        """Whether a message is the one that is due, up to the free choices."""
+        return send == due
+
+
+def _differences(wanted: Term, got: Term, path: str) -> Iterator[str]:
+    if isinstance(wanted, dict) and isinstance(got, dict) and wanted.keys() == got.keys():
+        for key in wanted:
+            yield from _differences(wanted[key], got[key], f"{path}.{key}")
+    elif isinstance(wanted, list) and isinstance(got, list) and len(wanted) == len(got):
+        for at, pair in enumerate(zip(wanted, got, strict=True)):
+            yield from _differences(*pair, f"{path}[{at}]")
+    elif wanted != got:
+        texts = [cut_middle(to_json_bytes(it).decode(), LONGEST_VALUE) for it in (got, wanted)]
+        yield f"{path} is {texts[0]}, and must be {texts[1]}"
+
+
+class StoreShadow(Shadow[Store]):
+    """A store may serve fewer records than it has, and replicate more often and more."""
+
+    def __init__(self, name: Address, exchange: Exchange) -> None:
+        super().__init__(name, exchange)
+        self.segments: dict[SegmentId, Segment] = {}
+        """Each segment as the last message showed it."""
+        self.heads: set[Segment] = set()
+        """The segments of all `Append`s."""
+
+    def follow(self, node: Store, event: Any, sends: m.Sends) -> tuple[Store, m.Sends]:  # noqa: ANN401, ARG002 - no choice changes a store
+        """Take the reference's step."""
+        cause = cause_of(event)
+        if isinstance(segment := getattr(cause, "segment", None), Segment):
+            self.segments[segment.id] = segment
+        if isinstance(cause, m.Append):
+            self.heads.add(cause.segment)
+        return store.step(node, event)
+
+    def clauses(self, node: Store, event: Event, due: m.Sends) -> str:  # noqa: ARG002 - the event decides
+        """Name the clauses that decide a step."""
+        match cause_of(event):
+            case Start():
+                return "TGT-1" if node.disk.id == store.BLANK else "TGT-2"
+            case Tick():
+                return "TGT-6"
+            case m.Tail(segment):
+                return "TGT-11" if segment.seal is None else "TGT-12"
+            case cause:
+                return CLAUSES[type(cause)]
+
+    def probes(self, node: Store, event: Event) -> Iterator[m.Message]:
+        """Ask for the inventory, and after a restart for all records."""
+        yield m.ListCopies()
+        if isinstance(event, Start):
+            for segment_id in sorted(node.copies):
+                segment = self.segments[segment_id]
+                yield m.SendTail(segment, segment.start, PROBE)
+
+    def does_for(self, node: Store, send: m.Send, due: m.Send) -> bool:
+        """Whether a message is the one that is due, up to the number of its records."""
+        match send.message, due.message:
+            case m.Served(_, _, span) as got, m.Served(_, _, whole) as wanted if span.records:
+                shorter = replace(wanted, span=whole.between(whole.start, span.end))
+                return send.to == due.to and got == shorter
+            case m.Replicate(segment, span), m.Replicate(wanted_segment, wanted_span):
+                is_same = (send.to, segment, span.end) == (due.to, wanted_segment, wanted_span.end)
+                return is_same and self.may_add(node, send)
+            case _:
+                return send == due
+
+    def may_add(self, node: Store, send: m.Send) -> bool:
+        """Whether the primary of an open copy sends a follower its records, without a gap."""
+        if not isinstance(send.message, m.Replicate) or send.message.segment not in self.heads:
+            return False
+        segment, span = send.message.segment, send.message.span
+        lead = node.leads.get(segment.id)
+        follower = next((it for it in segment.replicas[1:] if it.broker == send.to), None)
+        if lead is None or follower is None:
+            return False
+        own = node.copies[segment.id].span
+        has_no_gap = segment.start <= span.start <= lead.held.get(follower, segment.start)
+        is_whole_batches = span.end == own.end or span.end in _batch_starts(own)
+        return has_no_gap and is_whole_batches and span == own.between(span.start, span.end)
+
+
+def _batch_starts(span: Span) -> set[int | None]:
+    return {span.offset_of(request) for request in span.requests}
+
+
+class VnodeShadow(Shadow[Vnode]):
+    """A vnode may choose among equally good brokers, and repeat at any step what a tick sends."""
+
+    def follow(self, node: Vnode, event: Any, sends: m.Sends) -> tuple[Vnode, m.Sends]:  # noqa: ANN401 - of this role
+        """Take the reference's step, but give a new head the brokers that the program chose."""
+        after, due = vnode.step(node, event)
+        asked = cause_of(event)
+        if not isinstance(asked, m.OpenSegment) or after.entries is node.entries:
+            return after, due
+        entry = after.entries[asked.topic]
+        range_id = entry.topic.range_for(asked.key)
+        assert range_id is not None
+        log = entry.topic.logs[range_id]
+        head = log.segments[-1]
+        views = (it for _, it in sends if isinstance(it, m.View) and it.request == asked.request)
+        chosen = next(filter(None, (view.topic.segment(head.id) for view in views)), head)
+        if chosen.replicas == head.replicas:
+            return after, due
+        if (flaw := _flaw_in_placement(node, entry.topic, chosen, asked.suspects)) is not None:
+            harm = f"{self.name} gives {segment_name(head.id)} {flaw}"
+            raise ClauseError("TGT-23", harm, [f"it lists {segment_text(chosen)}"])
+        log = replace(log, segments=(*log.segments[:-1], replace(head, replicas=chosen.replicas)))
+        topic = replace(entry.topic, logs=entry.topic.logs.set(range_id, log))
+        entries = after.entries.set(asked.topic, replace(entry, topic=topic))
+        view = m.Send(event.sender, m.View(asked.request, topic))
+        return replace(after, entries=entries), (view,)
+
+    def clauses(self, node: Vnode, event: Event, due: m.Sends) -> str:
+        """Name the clauses that decide a step."""
+        match cause_of(event):
+            case Start():
+                return "the durable fields of a vnode"
+            case Tick():
+                return "TGT-24, TGT-33"
+            case cause if not node.ring and isinstance(cause, m.Routed):
+                return "TGT-34"
+            case m.Forward(_, m.AddVnode()):
+                return "TGT-20, TGT-33"
+            case cause if isinstance(cause, m.Routed) and due and type(due[0].message) is m.Moved:
+                return "TGT-20"
+            case cause:
+                return CLAUSES[type(cause)]
+
+    def probes(self, node: Vnode, event: Event) -> Iterator[m.Message]:
+        """Ask for all topics, and for the positions if the event may have touched them."""
+        if isinstance(event, Tick):
+            return
+        yield m.ListTopics(frozenset())
+        if isinstance(cause_of(event), Start | m.Handover | m.Forward):
+            for name in sorted(node.entries):
+                for group, range_id in sorted(node.entries[name].positions):
+                    request = RequestId(PROBE, len(self.sent))
+                    yield m.Forward(request, m.GetCommitted(group, range_id))
+
+    def may_add(self, node: Vnode, send: m.Send) -> bool:
+        """Whether a tick would send this message now."""
+        return send in vnode.step(node, Tick(0))[1]
+
+
+def _flaw_in_placement(
+    node: Vnode, topic: Topic, segment: Segment, suspects: frozenset[Broker]
+) -> str | None:
+    """Say which preference of TGT-23 a choice of disks ignores. The ranking is no demand."""
+    settings = node.settings
+    brokers = [disk.broker for disk in segment.replicas]
+    if not len(set(brokers)) == len(brokers) == settings.replicas:
+        return f"{len(set(brokers))} different brokers, and not {settings.replicas}"
+    if any(node.disks.get(disk.broker) != disk for disk in segment.replicas):
+        return "a disk that is not the last known one of its broker"
+    spread_by = settings.policy_of(topic).spread_by
+    for place, broker in enumerate(brokers):
+        earlier = brokers[:place]
+        merit = {
+            it: (
+                it not in suspects,
+                domains_covered([*earlier, it], spread_by, settings.attributes),
+            )
+            for it in sorted(node.disks)
+            if it not in earlier
+        }
+        best = max(merit, key=merit.__getitem__)
+        if merit[best] > merit[broker]:
+            reason = "is not suspected" if merit[best][0] > merit[broker][0] else "adds a domain"
+            return f"{broker} as replica {place + 1}, although {best} {reason}"
+    return None
