@@ -375,6 +375,10 @@ def test_each_published_schema_is_a_schema_that_names_itself(name: str) -> None:
         # A message has no header.
         assert schema["$ref"] == "#/$defs/Message"
         return
+    if name == "role":
+        # A line has no header.
+        assert schema["oneOf"] == [{"$ref": "#/$defs/Input"}, {"$ref": "#/$defs/Output"}]
+        return
     if name == "recording":
         header = schema["$defs"]["header"]
         assert header["properties"]["format"] == {"const": "malachi-trace/1"}

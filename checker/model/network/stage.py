@@ -99,6 +99,8 @@ class Stage:
 
     def do(self, action: Action) -> Played:
         """Play one action."""
+        if not self.network.is_possible(action):
+            raise StageError(f"a {type(action).__name__} cannot happen")
         self.script.append(action)
         return self.player.do(action)
 
@@ -183,7 +185,10 @@ class Stage:
 
     def segment(self, place: int = -1, range_id: RangeId = ROOT) -> Segment:
         """Return a listed segment, by default the last one of the root range."""
-        return self.truth.log(range_id).segments[place]
+        segments = self.truth.log(range_id).segments
+        if not segments:
+            raise StageError("the range has no segment")
+        return segments[place]
 
     def brokers(self, place: int = -1) -> list[Broker]:
         """Return the brokers of a segment of the root range; the primary is the first."""
