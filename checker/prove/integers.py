@@ -153,6 +153,9 @@ class Number:
     def __neg__(self) -> int:
         return _multiply(self, -1)
 
+    def __abs__(self) -> int:
+        return cast("int", self) if self >= 0 else -self
+
     def __mul__(self, other: object) -> int:
         if type(other) is tuple and DECIDERS and hasattr(DECIDERS[-1], "repeated"):
             return cast("int", DECIDERS[-1].repeated(other, self))  # as in `(request,) * count`
@@ -213,10 +216,10 @@ class Number:
         return self._sampled_value("its value, to index, slice or count with it")
 
     def __int__(self) -> int:
-        return self._raise_not_symbolic("its value, as an int")
+        return self._sampled_value("its value, as an int")
 
     def __float__(self) -> float:
-        return self._raise_not_symbolic("its value, as a float")
+        return float(self._sampled_value("its value, as a float"))
 
     def _refuse_bitwise(self, other: object) -> int:
         return self._raise_not_symbolic(f"its bits, beside {other}")
@@ -233,7 +236,13 @@ class Number:
         return self % (cast("int", mask) + 1) if is_low_bits else self._refuse_bitwise(mask)
 
     __rand__ = __or__ = __ror__ = __rxor__ = _refuse_bitwise
-    __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bitwise
+    __rlshift__ = __rrshift__ = _refuse_bitwise
+
+    def __lshift__(self, bits: object) -> int:
+        return self * (1 << bits) if type(bits) is int else self._refuse_bitwise(bits)
+
+    def __rshift__(self, bits: object) -> int:
+        return self // (1 << bits) if type(bits) is int else self._refuse_bitwise(bits)
 
     def _refuse_nonlinear(self, other: object) -> int:
         return self._raise_not_symbolic(f"how it divides, beside {other}")

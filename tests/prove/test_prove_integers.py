@@ -92,6 +92,18 @@ def test_the_largest_of_three_is_found_on_every_path() -> None:
         assert value_of(path.outcome, values) == max(values.values())
 
 
+def test_shifts_and_the_absolute_value_are_exact() -> None:
+    explorer = Explorer()
+
+    def run() -> bool:
+        number = explorer.integer("n")
+        return 0 <= abs(number) - (abs(number) >> 3 << 3) < 8 and abs(number) >= max(
+            number, -number
+        )
+
+    assert {path.outcome for path in explorer.paths(run)} == {True}
+
+
 def test_sorting_works_by_comparisons() -> None:
     explorer = Explorer()
 

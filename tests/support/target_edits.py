@@ -117,6 +117,20 @@ EDITS = {
         f"len(produce.records) > {LARGE}",
         "a frontend gets Stored",
     ),
+    "an-end-passes-through-a-float": Edit(
+        "store",
+        "Holds(segment, store.disk, copy.span.end)",
+        "Holds(segment, store.disk, copy.span.end + (1 if {when} else 0))",
+        "int(float(copy.span.end)) != copy.span.end",
+        "a store gets Replicate",
+    ),
+    "a-fence-reports-a-shifted-end": Edit(
+        "store",
+        "Fenced(segment.id, store.disk, copy.span.end, copy.size)",
+        "Fenced(segment.id, store.disk, copy.span.end - (1 if {when} else 0), copy.size)",
+        "abs(copy.span.end) >> 40 << 1 > 0",
+        "a store gets Fence",
+    ),
     "a-page-misnumbers-a-record": Edit(
         "consuming",
         "Offset(span.start + place)",

@@ -263,9 +263,9 @@ def _were_reported(history: History, its_head: Segment, ends: Map[Disk, int]) ->
     return all_of(*(has_reported(it, disk, end) for disk, end in ends.items()))
 
 
-def suspects(name: str) -> frozenset[Broker]:
+def suspects(scene: Scene, name: str) -> frozenset[Broker]:
     """Return any set of suspected brokers."""
-    return cast("frozenset[Broker]", AnySet(name))
+    return cast("frozenset[Broker]", AnySet(name, scene.brokers))
 
 
 # Operations.
@@ -367,7 +367,7 @@ MESSAGES: Mapping[type, Callable[[Scene], Message]] = {
     messages.Formatted: lambda it: messages.Formatted(any_disk(it, "old"), any_disk(it, "new")),
     messages.Fetch: lambda it: messages.Fetch(request(it), NAME),
     messages.OpenSegment: lambda it: messages.OpenSegment(
-        request(it), NAME, KEYS[0], suspects("the frontend suspects")
+        request(it), NAME, KEYS[0], suspects(it, "the frontend suspects")
     ),
     messages.RecordSeal: lambda it: messages.RecordSeal(
         _maybe_request(it), segment_id(it), *_end_and_size(it)

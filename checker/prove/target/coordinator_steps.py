@@ -108,7 +108,7 @@ def take_step(scene: Scene, kind: type) -> None:
         before = replace(before, views=views, inventories=by_broker)
         # Suspicion only chooses among moves, and the case of one inventory has every move.
         is_varied = len(inventories) == 1
-        suspects = arbitrary.suspects("it suspects") if is_varied else frozenset()
+        suspects = arbitrary.suspects(scene, "it suspects") if is_varied else frozenset()
         event = Tick(scene.integer("now"), suspects)
     else:
         event = arbitrary.delivery(scene, kind, "c1")

@@ -90,14 +90,14 @@ def take_step(scene: Scene, kind: type) -> None:
     views = Map({NAME: arbitrary.view(scene, "cached", 2)}) if has_cache else Map()
     is_first = kind is Request and scene.may("it is the client's first request")
     taken: Map[str, int] = Map() if is_first else Map(p1=scene.integer("taken"))
-    suspects = arbitrary.suspects("it suspected")
+    suspects = arbitrary.suspects(scene, "it suspected")
     front = Frontend(scene.settings, taken, frozenset(), suspects, views, Map({job.request: job}))
 
     event: Event
     if kind is Start:
         event, front = Start(scene.integer("fresh_id", 0)), crashed(front)  # type: ignore[assignment]
     elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects("it suspects"))
+        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
     else:
         event = arbitrary.delivery(scene, kind, "f1")
     asked: Any = event.message if isinstance(event, Delivery) and kind is Request else job

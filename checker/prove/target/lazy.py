@@ -1,6 +1,7 @@
 """Values whose parts are chosen only when a step reads them, so that no other part costs paths."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import fields
 from typing import Any, TypeVar, cast
 
@@ -66,11 +67,13 @@ def changed_fields(before: object, after: Any) -> dict[str, Any]:  # noqa: ANN40
     return {each.name: getattr(after, each.name) for each in fields(after.__class__)}
 
 
-class AnySet:
-    """Any set of brokers. Each broker is put in or left out when a step asks for it."""
+class AnySet(AbstractSet[object]):
+    """Any subset of some brokers. Each is put in or left out when a step asks for it."""
 
-    def __init__(self, name: str, members: frozenset[object] = frozenset()) -> None:
-        self.name, self.members = name, members
+    def __init__(
+        self, name: str, brokers: tuple[object, ...], members: frozenset[object] = frozenset()
+    ) -> None:
+        self.name, self.brokers, self.members = name, brokers, members
 
     def __contains__(self, broker: object) -> bool:
         name = f"{self.name} b{broker}"
@@ -78,8 +81,18 @@ class AnySet:
             name, lambda draw: draw.pick(name, (False, True))
         )
 
-    def __or__(self, more: set[object]) -> "AnySet":
-        return AnySet(self.name, self.members | more)
+    def __iter__(self) -> Iterator[object]:
+        return (broker for broker in self.brokers if broker in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+    def __or__(self, more: AbstractSet[object]) -> "AnySet":
+        return AnySet(self.name, self.brokers, self.members | frozenset(more))
+
+    @classmethod
+    def _from_iterable(cls, brokers: Iterable[object]) -> frozenset[object]:  # type: ignore[override] # the result of other operators
+        return frozenset(brokers)
 
 
 class Few(int):

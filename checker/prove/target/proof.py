@@ -22,8 +22,8 @@ from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtl
 from malachi_model.reference.target.values import RequestId
 
 Plain = dict[str, object]
-SAMPLES = (0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 99, 100, 999_999, 1_000_000)
-"""The values that are tried where a role needs an index, or a number's digits or hash."""
+SAMPLES = (0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 99, 100, 999_999, 1_000_000, 1 << 32, (1 << 53) + 1)
+"""The values that are tried where a role needs an index, a float, or a number's digits or hash."""
 _OF_ROLES = ("malachi_model.reference.", "malachi_model.spec.")
 
 

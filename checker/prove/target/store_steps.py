@@ -169,7 +169,7 @@ def take_step(scene: Scene, kind: type) -> None:
         event = Damage(subject)
         left = with_erased_copy(before, subject) if subject in before.copies else before
     elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects("it suspects"))
+        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
     else:
         event = arbitrary.delivery(scene, kind, before.disk.broker)
     after = scene.step(left, event)

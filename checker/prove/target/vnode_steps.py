@@ -109,7 +109,7 @@ def take_step(scene: Scene, kind: type) -> None:
     if kind is Start:
         event, vnode = Start(scene.integer("fresh_id", 0)), crashed(vnode)  # type: ignore[assignment]
     elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects("it suspects"))
+        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
     else:
         event = arbitrary.delivery(scene, kind, vnode.name)
         if is_arriving:
