@@ -26,6 +26,25 @@ def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
     assert capsys.readouterr().out.startswith("F15 ")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("bug", "title"),
+    [
+        ("blank-primary", "F35 "),
+        ("empty-before-last", "Scope client-empty-then-produce:callers=today"),
+    ],
+)
+def test_a_bug_that_is_no_hole_opens_in_the_explorer_by_its_name(bug, title, capsys):
+    assert run(["explore", bug, "--terminal"]) == Exit.OK
+    assert capsys.readouterr().out.startswith(title)
+
+
+@pytest.mark.parametrize("bug", ["stale-ring", "short-set"])
+def test_the_explorer_sends_a_bug_that_it_cannot_open_to_its_description(bug, capsys):
+    assert run(["explore", bug, "--terminal"]) == Exit.USAGE
+    assert f"malachi-model findings {bug}" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("command", "last_exit"),
     [

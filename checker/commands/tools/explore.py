@@ -18,8 +18,10 @@ from malachi_model.checker.commands.options import int_option, protocol_options
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
+from malachi_model.checker.model.findings.bugs import BUGS, Bug
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope, scope_named
 from malachi_model.checker.support.errors import RuleError
@@ -80,9 +82,9 @@ def explore(
 ) -> Exit:
     """Step through the protocol in a browser: choose each step, see the cluster, and go back.
 
-    WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a finding (F6), an assumption (A1),
-    a case, a recording, event logs, or a link from the explorer. The page is served on 127.0.0.1
-    until Ctrl-C.
+    WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a bug (expired-range), a finding
+    (F6), an assumption (A1), a case, a recording, event logs, or a link from the explorer. The page
+    is served on 127.0.0.1 until Ctrl-C.
 
     With --protocol target and no WHAT, you choose each delivery, timer, fault and request in a
     cluster of the target protocol. Its defects (T01) and cases open without that option.
@@ -133,7 +135,7 @@ def link_to(what: str) -> links.Link:
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
-        return links.parse_link(first_finding_of(what) or what)
+        return links.parse_link(subject_of(what))
     try:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
@@ -141,11 +143,26 @@ def link_to(what: str) -> links.Link:
     return links.Link(case=links.pack(case_to_toml(case)))
 
 
-def first_finding_of(name: str) -> str | None:
-    """Return the finding that shows a hole; None if the name is a scope's, or no hole's."""
+def subject_of(name: str) -> str:
+    """Return the finding or scope that shows a bug or a hole, and any other name unchanged."""
+    if scope_named(name):
+        return name
+    if name in BUGS:
+        return subject_of_bug(BUGS[name])
     findings = (each for hole in CAUSES if hole.name == name for each in hole.variants)
-    shown = next(filter(finding_named, findings), None)
-    return None if shown is None or scope_named(name) else shown
+    return next(filter(finding_named, findings), name)
+
+
+def subject_of_bug(bug: Bug) -> str:
+    """Return the finding or scope that shows a bug; raise CommandError if the model has none."""
+    if bug.hole is not None:
+        return status_of(bug.hole).finding
+    scripts = (f"{each}:callers=today" for each in bug.scripts)
+    if subject := bug.finding or next(scripts, ""):
+        return subject
+    raise CommandError(
+        f"the explorer has no run of {bug.name}: `{PROGRAM} findings {bug.name}` describes it"
+    )
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
