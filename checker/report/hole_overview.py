@@ -97,7 +97,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
     places = [f"{place_in_words(place)}: {fault}" for place, fault in bug.places.items()]
     needed = [f"the local fix of {it.name}" for it in earlier_fixes(bug)]
     needed += [f"{it.name} (step {it.number} of the plan)" for it in planned_repairs(bug)]
-    changes = " ".join(PLAN[each].change for each in bug.repairs)
+    changes = " ".join(it.change for it in planned_repairs(bug) if it.name in bug.repairs)
     facts = {
         "What happens": hole.way if hole else "",
         "A user sees": bug.seen_as,

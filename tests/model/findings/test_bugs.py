@@ -101,6 +101,14 @@ def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts
     assert "Recommendation" not in bug_report(bug, None)
 
 
+def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
+    for bug in (each for each in BUGS.values() if each.repairs and not each.fix):
+        text = facts_of(bug)["The repair"]
+        places = [text.index(step.change) for step in PLAN.values() if step.name in bug.repairs]
+
+        assert places == sorted(places), bug.name
+
+
 def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does_not():
     name = BUGS["short-set"].model_run.replace("run:", "run-repaired:")
     full = name.replace("the brokers are b1;", "the brokers are b1 b2 b3;")
