@@ -8,6 +8,7 @@ do not run it.
 """
 
 import ast
+import fnmatch
 import os
 import re
 import shutil
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import click
@@ -27,6 +29,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
 SOURCES = ("spec", "reference", "checker", "src")
+FOLDERS = (*SOURCES, "tests", "bench", "docs", "diagrams", ".ci")
 
 BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 ADD_TO = re.compile(r"[Aa]dd [^\n]*?to (?:the class `(\w+)` in )?`([\w/.]+)`:\n\n\Z")
@@ -258,6 +261,60 @@ def test_the_links_of_a_page_lead_somewhere(page: Path) -> None:
             headings = re.findall(r"^#+ (.+)$", found.read_text("utf-8"), re.MULTILINE)
             slugs = {re.sub(r"[^\w\- ]", "", each.lower()).replace(" ", "-") for each in headings}
             assert anchor in slugs, f"{target}#{anchor}"
+
+
+@cache
+def project_paths() -> tuple[str, ...]:
+    """Every file and folder of the project's code and data, each with a slash before it."""
+    found = (each for folder in FOLDERS for each in (ROOT / folder, *(ROOT / folder).rglob("*")))
+    return tuple(
+        f"/{each.relative_to(ROOT).as_posix()}" for each in found if "__pycache__" not in each.parts
+    )
+
+
+def missing_paths(text: str) -> Iterator[str]:
+    """The paths and benchmarks that a page's prose names, and that the project does not have.
+
+    A path is the project's if it begins with one of its folders. So is a bare Python file, unless
+    the page has it in an example or in a longer path. A path that does not begin at the top may be
+    the end of a longer one, and a word in capitals is a placeholder.
+    """
+    prose = BLOCK.sub("", text)
+    examples = " ".join(found[0] for found in BLOCK.finditer(text))
+    inner = {each.name for each in (ROOT / "checker").glob("**/") if each.name != "__pycache__"}
+    benchmarks = [f"bench/{each}.py" for each in re.findall(r"\bbench\.(\w+)", prose)]
+    for path in re.findall(r"`([\w./*-]+)`", prose) + benchmarks:
+        first, slash, _ = path.partition("/")
+        is_bare = path.endswith(".py") and path not in examples and f"/{path}`" not in prose
+        if first in {*FOLDERS, *inner} if slash else is_bare:
+            start = "/" if first in FOLDERS else "*/"
+            pattern = start + re.sub(r"[A-Z]{3,}", "*", path).rstrip("/")
+            if not fnmatch.filter(project_paths(), pattern):
+                yield path
+
+
+@every_page
+def test_the_paths_that_a_page_names_exist(page: Path) -> None:
+    assert list(missing_paths(page.read_text("utf-8"))) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "is_found"),
+    [
+        ("`tests/project/test_docs.py`", False),
+        ("`tests/test_docs.py`", True),
+        ("`tests/reference/test_CHAPTER.py`", False),
+        ("`tests/test_CHAPTER_laws.py`", True),
+        ("`model/network/`", False),
+        ("`model/gone/`", True),
+        ("`gone.py`", True),
+        ("`python -m bench.gone`", True),
+        ("`lib/malachi/recorder.ex`", False),
+        ("`mine.py`:\n\n```python\n```\n\nRun `mine.py`.", False),
+    ],
+)
+def test_a_path_that_the_project_lacks_is_found(text: str, is_found: bool) -> None:
+    assert bool(list(missing_paths(text))) is is_found
 
 
 def test_the_index_lists_every_page() -> None:
