@@ -7,10 +7,12 @@ from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.model.network.random_runs import (
     MESSAGES_EVERY,
     Run,
+    play_script,
     play_seed,
     shrink,
     with_messages_judged,
 )
+from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.statements import statement_of
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage
@@ -35,11 +37,14 @@ def test_a_random_run_fails_for_a_false_message_that_harms_nobody_yet():
         runs = (play_seed(MESSAGES_EVERY * number) for number in range(10))
         failed = next(run for run in runs if "each_message_keeps_its_guarantee" in run.broken)
         short = shrink(failed)
+        again = play_script(short.player.network.layout, short.script)
 
     (breach,) = short.player.breaches
     assert "Inventory" in breach.harm
     assert statement_of(breach.invariant).clause
     assert len(short.script) < len(failed.script)
+    assert again.broken == short.broken
+    assert [law.name for law in model_of_run("run", short, []).laws] == [breach.invariant]
 
 
 def test_records_survive_the_loss_of_all_three_first_disks_in_turn():

@@ -89,7 +89,7 @@ def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles =
             else:
                 break
         else:
-            return Run(player, tuple(taken), was_due)
+            return with_messages_judged(Run(player, tuple(taken), was_due))
     if not player.breaches:
         raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
     return Run(player, tuple(taken), was_due)

@@ -10,7 +10,7 @@ from malachi_model.checker.model.network.ghosts import CALLS, FACTS, Facts, titl
 from malachi_model.checker.model.network.links import Arrival, Happening, NodeRule, Wiring
 from malachi_model.checker.model.network.player import BreachError, Player
 from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.statements import INVARIANTS
+from malachi_model.checker.model.network.statements import invariant_named
 from malachi_model.checker.model.network.truth import segment_name
 from malachi_model.checker.search.model import Law, Model, Outcome, Parts, Step
 from malachi_model.checker.search.report import Trace
@@ -41,7 +41,9 @@ def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
     """Return a failed run as a model, so that it is reported like any other counterexample."""
     rule = FailedRunRule(run, labels)
     broken = dict.fromkeys(breach.invariant for breach in run.player.breaches)
-    laws = tuple(Law(*title_of(INVARIANTS[each]), (PLAYED,), rule.is_going_on) for each in broken)
+    laws = tuple(
+        Law(*title_of(invariant_named(each)), (PLAYED,), rule.is_going_on) for each in broken
+    )
     return Model(name, {PLAYED: 0}, (Step("play", "play", (PLAYED,), (PLAYED,), rule),), laws)
 
 

@@ -28,8 +28,13 @@ def statement_in(function: Callable[..., object]) -> Statement:
     return Statement("", function.__doc__ or "") if found is None else Statement(*found.groups())
 
 
+def invariant_named(name: str) -> Callable[..., str | None]:
+    """Return any invariant that a run can break, also the one that only some runs check."""
+    if name == each_message_keeps_its_guarantee.__name__:
+        return each_message_keeps_its_guarantee
+    return INVARIANTS[name]
+
+
 def statement_of(invariant: str) -> Statement:
     """Return the clause and the sentence of an invariant."""
-    if invariant == each_message_keeps_its_guarantee.__name__:
-        return statement_in(each_message_keeps_its_guarantee)
-    return statement_in(INVARIANTS[invariant])
+    return statement_in(invariant_named(invariant))
