@@ -1,12 +1,14 @@
 """Judges when segments are closed, and when retention removes them."""
 
+from collections.abc import Iterable
+
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import BACKLOG, excuse_pending, on_disturbed
 from malachi_model.checker.model.promises.facts import size_of
 from malachi_model.checker.model.promises.observation import Observation
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.spec.answers import Closure, Retained
-from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
+from malachi_model.spec.vocabulary import ByteSize, Millis, Record, SegmentId
 
 
 def on_sent(observer: Observation, fact: facts.Sent) -> None:
@@ -112,7 +114,20 @@ def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
             may_fail=is_late,
             skew=skew,
         )
+        is_due = retained.is_beyond(retained.age + skew)
+        if retained.is_removed and not is_due and _is_removed_again(observer, stored[segment_id]):
+            continue
         observer.answers.append(retained)
-        if fact.is_removing and retained.is_beyond(retained.age + skew):
+        if fact.is_removing and is_due:
             covered |= {each.value for each in stored[segment_id]}
     observer.update(covered=covered)
+
+
+def _is_removed_again(observer: Observation, records: Iterable[Record]) -> bool:
+    """Return whether segment ids can be reused, and these records' removal was requested before.
+
+    Without `keep-edge`, a new segment can take over the copy that a removed one has left behind.
+    Those records were due already, so they cannot expire too early.
+    """
+    history = observer.history
+    return "expired-range" in history.holes and {each.value for each in records} <= history.covered

@@ -22,6 +22,11 @@ UNRECOVERED_READ = (
     "1: f2 produces a0 at once; 2: b1 stops; 3: f1 refreshes at once;"
     " 4: r0 is read at 0 in a page of 3 through f1"
 )
+REMOVED_TWICE = (
+    "1: f2 produces a0 b0 and waits; 2: f2 rolls at once; 3: f1 deletes r0.s0;"
+    " 4: f1 produces c0 and waits; 5: f2 looks for orphaned fences at once;"
+    " 6: f2 expires what is more than 1 record at once"
+)
 SWEPT_EMPTY = (
     "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
     " 3: f1 expires what is older than 99 at once"
@@ -46,6 +51,12 @@ def played(steps, repairs):
 def test_what_a_repair_is_meant_to_do_raises_no_alarm(repairs):
     for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN, UNRECOVERED_READ):
         assert played(steps, repairs)[1] == set(), steps
+
+
+def test_records_whose_removal_was_requested_cannot_expire_too_early():
+    player, alarms = played(REMOVED_TWICE, ["no-replay"])
+
+    assert (alarms, len(player.played)) == (set(), 6)
 
 
 def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
