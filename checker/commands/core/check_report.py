@@ -2,12 +2,10 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
-from itertools import pairwise
-from textwrap import fill, shorten
+from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.findings.holes import open_holes
-from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -15,22 +13,25 @@ from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.counterexamples import (
     displayed_trace,
-    first_run_lines,
     steps_without_messages,
     trace_json,
     trace_report,
 )
-from malachi_model.checker.report.edit_effects import Effect, first_changed_step
-from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.edit_effects import first_changed_step
+from malachi_model.checker.report.failures import (
+    MOST,
+    WIDTH,
+    broken_lines,
+    counterexample_lines,
+    wrap_sentence,
+)
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
 from malachi_model.checker.support import edits
-from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.edits import Edit
 from malachi_model.checker.support.wording import counted
-from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:
@@ -268,17 +269,8 @@ class ExtraAnalyses:
             yield trace_report(scope, trace, command)
 
 
-WIDTH = 100
-"""The line width for sentences and lists of names, in characters."""
-MOST = 4
-"""The most items that the summary lists of each kind, such as other broken invariants.
-
-It also applies to differences from recorded results, and to state changes.
-"""
 LONGEST = 270
 """The most characters that the summary prints of one difference: three lines."""
-ROOM = 12
-"""A counterexample with more state changes than this is printed in a shortened form."""
 
 Searched = Sequence[tuple[Scope, Report]]
 
@@ -331,20 +323,6 @@ def names_line(heading: str, names: Sequence[str]) -> str:
         if len(line := f"{heading}{', '.join(names[:shown])}{rest}") <= WIDTH:
             break
     return line
-
-
-def wrap_sentence(text: str, indent: str = "") -> str:
-    """Wrap a sentence with a hanging indent, keeping a command at its end on one line."""
-    first, command, rest = text.partition("malachi-model ")
-    glued = first + f"{command}{rest}".replace(" ", "\0")
-    return fill(
-        glued,
-        WIDTH,
-        initial_indent=indent,
-        subsequent_indent=f"{indent}  ",
-        break_long_words=False,
-        break_on_hyphens=False,
-    ).replace("\0", " ")
 
 
 def recorded_change_lines(
@@ -415,16 +393,11 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     law, scope = first.law, first.scope
     edited = edits.edited_definitions()
     effect = first_changed_step(scope, first.trace, edited)
-    steps, is_abridged = _counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
+    steps, is_abridged = counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
     yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
-    yield f"broken: {law.name} [{law.clause}]"
-    sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    # The clause of a promise is only one way to keep it.
-    is_promise = scope.is_target or law.name in harm.INVARIANTS
-    yield wrap_sentence(f"Promise: {law.sentence}" if is_promise else f"Rule: {sentence}", "  ")
-    yield wrap_sentence(f"Harm: {describe_harm(scope, first.trace)}", "  ")
+    yield from broken_lines(scope, law, describe_harm(scope, first.trace))
     if more := [name for name in first.scopes if name != scope.name]:
         yield names_line("  Also in: ", more)
     yield from () if scope.size or scope.is_target else known_finding_hint(scope, law.name)
@@ -438,7 +411,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
     assert report.trace is not None, "an invariant is broken"
     law = report.trace.law
-    yield from _counterexample_lines(scope, report.trace, None, is_whole=False)[0]
+    yield from counterexample_lines(scope, report.trace, None, is_whole=False)[0]
     yield f"This breaks {law.name} [{law.clause}]. See it again: {scope.command}"
 
 
@@ -455,30 +428,6 @@ def suspected_edits(searched: Searched) -> list[Edit]:
         if effect := first_changed_step(broken.scope, broken.trace, edited):
             return edits.ranked(edited, effect.functions)
     return edited
-
-
-def _counterexample_lines(
-    scope: Scope, trace: Trace, effect: Effect | None, *, is_whole: bool
-) -> tuple[list[str], bool]:
-    """Return the lines of a counterexample, and whether some of its state changes are left out.
-
-    The step of `effect` is marked.
-    """
-    lines = first_run_lines(scope, trace)
-    steps, trace = replay_steps(scope.build(), trace), displayed_trace(scope, trace)
-    states = [trace.initial, *(move.parts for move in trace.moves)]
-    changed = [diff_lines(before, after) for before, after in pairwise(states)]
-    is_abridged = not is_whole and sum(map(len, changed)) > ROOM
-    if is_abridged:
-        changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
-    for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1):
-        if trace.loop == number - 1:
-            lines.append("And for ever:")
-        lines += [f"{number:>2}. {step.label}", *(f"      {it}" for it in (*step.lines(), *said))]
-        if effect is not None and effect.step == number:
-            cause = ", ".join(effect.functions) or "the edit"
-            lines.append(f"    ^ the first step that differs from {effect.base}, through {cause}")
-    return [*lines, *filter(None, [trace.remark])], is_abridged
 
 
 def table_rows(searched: Searched) -> Iterator[str]:

@@ -133,23 +133,29 @@ def settings_by_name() -> Mapping[str, World]:
     found: dict[str, World] = dict(COMMANDED)
     for name, entry in scope_entries().items():
         if "world" in entry:
-            settings = {key: _lists_to_tuples(value) for key, value in entry["world"].items()}
-            for key, kind in SETS.items():
-                if key in settings:
-                    settings[key] = frozenset(map(kind, settings[key]))
-            if "script" in settings:
-                settings |= {"script": Script(**settings["script"])}
-            if "future" in settings:
-                settings = {"batches": (), "refreshes": (), "budgets": (1, 2)} | settings
-                for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
-                    settings[key] = counts(**settings.get(key, {}))
-            like = settings.pop("like", "")
-            if like and like not in found:
-                raise error_at(name, "like", f"no world {like!r} is defined earlier in the file")
-            found[name] = replace(found.get(like, World()), **settings)
-            for word, reason in conflicts_in(found[name]):
-                raise error_at(name, word, reason)
+            found[name] = world_of(name, entry["world"], found)
     return found
+
+
+def world_of(name: str, table: Mapping[str, Any], earlier: Mapping[str, World]) -> World:
+    """Return the settings in a scope's table `world`, with those of the one that it is like."""
+    settings = {key: _lists_to_tuples(value) for key, value in table.items()}
+    for key, kind in SETS.items():
+        if key in settings:
+            settings[key] = frozenset(map(kind, settings[key]))
+    if "script" in settings:
+        settings |= {"script": Script(**settings["script"])}
+    if "future" in settings:
+        settings = {"batches": (), "refreshes": (), "budgets": (1, 2)} | settings
+        for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
+            settings[key] = counts(**settings.get(key, {}))
+    like = settings.pop("like", "")
+    if like and like not in earlier:
+        raise error_at(name, "like", f"no world {like!r} is defined earlier in the file")
+    world = replace(earlier.get(like, World()), **settings)
+    for word, reason in conflicts_in(world):
+        raise error_at(name, word, reason)
+    return world
 
 
 def _lists_to_tuples(value: Any) -> Any:  # noqa: ANN401 - of any setting
@@ -222,7 +228,12 @@ def rules_of(name: str) -> Rules:
     They depend on the mode, the repairs, the suffix for expired segments (`STORES`), and the
     settings for callers and for reads from a majority.
     """
-    world, rules = settings_named(name), STORES.get(parse_name(name).stores, REFERENCE)
+    return rules_for(name, settings_named(name))
+
+
+def rules_for(name: str, world: World | None) -> Rules:
+    """Return the `Rules` of a scope with this name and these settings. It need not be listed."""
+    rules = STORES.get(parse_name(name).stores, REFERENCE)
     if has_todays_callers(world):
         return with_todays_behaviour(in_raft_mode(rules), parse_name(name).repairs)
     if world is not None and world.is_sure:
@@ -240,11 +251,7 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
     findings of the listed scopes of the same kind and mode.
     """
     entry, world = scope_entry(name), settings_named(name)
-    if (
-        world is not None
-        and world.script is not None
-        and (world.script.is_open or (parse_name(name).repairs and not has_todays_callers(world)))
-    ):
+    if tolerates_open_holes(name, world):
         return tuple(each.name for each in open_holes(rules_of(name).repairs))
     if "size" in entry or "findings" in entry or world is None:
         return tuple(entry.get("findings", ()))
@@ -255,6 +262,13 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
         if scope_kind(settings_named(other) or world) == scope_kind(world)
     )
     return tuple(dict.fromkeys(chain.from_iterable(alike)))
+
+
+def tolerates_open_holes(name: str, world: World | None) -> bool:
+    """Return whether a scope tolerates each hole that its repairs leave open, and lists none."""
+    if world is None or world.script is None:
+        return False
+    return world.script.is_open or bool(parse_name(name).repairs and not has_todays_callers(world))
 
 
 def settings_named(name: str) -> World | None:
