@@ -62,6 +62,6 @@ def test_the_commands_that_a_refusal_suggests_work(command, last_exit, capsys):
     assert exits[-1] == last_exit
 
 
-def test_a_file_in_place_of_a_scope_is_told_where_it_belongs(capsys):
-    assert run(["check", "my-scope.toml"]) == Exit.USAGE
-    assert "scopes.toml" in capsys.readouterr().err
+def test_a_log_in_place_of_a_scope_is_told_where_it_belongs(capsys):
+    assert run(["check", "my-log.jsonl"]) == Exit.USAGE
+    assert "malachi-model judge" in capsys.readouterr().err

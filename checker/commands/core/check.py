@@ -1,6 +1,6 @@
 """`malachi-model check`: searches scopes, and checks every invariant in every state."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -123,6 +123,9 @@ def check(
 ) -> int:
     """Check every invariant in every reachable state of each SCOPE.
 
+    A SCOPE is a name, or a file of your own scopes: FILE.toml, or FILE.toml:NAME for one of them
+    (docs/guides/python.md).
+
     Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
     every defect and finding still gives its recorded result. It also plays a fixed set of random
     runs of the repaired protocol and of the target, unless you limit the search or choose only some
@@ -144,7 +147,10 @@ def check(
             f"--record would write to {INSTALLED}, and not to this checkout:"
             " run `make setup` in it, and then its .venv/bin/malachi-model"
         )
-    chosen = check_run.scopes_named(names, level or Level.QUICK)
+    chosen = check_run.scopes_named(names, level or Level.QUICK, reads_files=True)
+    shared = {"--scheduler": address, "--shard": shard, "--parts": parts}
+    asked = {"--record": is_recording, "--data symbolic": data == "symbolic", **shared}
+    refuse_options_for_files(chosen, asked, folder)
     if level is not None and names:
         raise click.UsageError(f"--{level} chooses the scopes itself: leave out {names[0]}")
     if without and folder is not None:
@@ -225,6 +231,19 @@ def search_and_report(
             results = Results(*searches, word, run.suspected_edits(), run.error, run.target_defects)
             write_ci_reports(results, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
+
+
+def refuse_options_for_files(
+    scopes: Sequence[Scope], asked: Mapping[str, object], folder: Path | None
+) -> None:
+    """Raise UsageError for an option that finds a scope by its name, and so needs a listed one."""
+    for scope in (each for each in scopes if each.file):
+        # A saved case of the documented protocol names its scope; one of the target has all steps.
+        for option, value in {**asked, "--out": folder and not scope.is_target}.items():
+            if value:
+                raise click.UsageError(
+                    f"{option} needs a listed scope, and {scope.name} is in {scope.file}"
+                )
 
 
 def refuse_nonsymbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:

@@ -24,6 +24,7 @@ from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.model.scopes.scopes import (
     ALL_SCOPES,
+    IN_FILE,
     no_such_scope,
     repaired_scope,
     scope_named,
@@ -82,17 +83,30 @@ def search_options_for(model: Model, expected_states: int | None, given: dict[st
     return Options(expected_states=expected_states, warn=complain, **given)
 
 
-def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scope, ...]:
+def scopes_named(
+    names: Sequence[str], level: Level = Level.QUICK, *, reads_files: bool = False
+) -> tuple[Scope, ...]:
     """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
     if not names:
         return tuple(scope for scope in SCOPES if scope.is_searched_at(level))
     chosen: dict[str, Scope] = {}
     for name in names:
-        scope = scope_named(name)
-        if scope is None:
-            raise CommandError(no_such_scope(name))
-        chosen[scope.name] = scope
+        for scope in _scopes_meant_by(name, reads_files=reads_files):
+            if (earlier := chosen.setdefault(scope.name, scope)).file != scope.file:
+                both = f"{earlier.file} and {scope.file}"
+                raise CommandError(f"{both} both have a scope {scope.name}: rename one")
     return tuple(chosen.values())
+
+
+def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
+    if reads_files and (in_file := IN_FILE.fullmatch(name)):
+        from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
+
+        return [each.scope for each in definitions_in(*in_file.groups())]
+    scope = scope_named(name)
+    if scope is None:
+        raise CommandError(no_such_scope(name))
+    return [scope]
 
 
 def seeds_for(level: Level, repairs: Collection[str]) -> range:
@@ -129,10 +143,10 @@ def with_repairs(
     for scope in scopes:
         if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
             name, refusing = repaired_scope(scope, repairs)
-            names.append(name)
+            names.append(scope.argument_for(name))
             if refusing:
                 complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
-    return scopes_named(names)
+    return scopes_named(names, reads_files=True)
 
 
 def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
@@ -572,6 +586,8 @@ class CheckRun:
                 naming.settings_named(scope.name) or World(),
                 naming.rules_of(scope.name),
             )
+        if scope.confirm is not None and report.verdict == "holds":
+            scope.confirm()
         self.reports.append((scope, report))
         self.save_counterexamples(scope, report)
         if scope.name not in self.ahead and scope.size and not scope.is_moderate:

@@ -255,6 +255,11 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
         return tuple(each.name for each in open_holes(rules_of(name).repairs))
     if "size" in entry or "findings" in entry or world is None:
         return tuple(entry.get("findings", ()))
+    return findings_of_kind(name, world)
+
+
+def findings_of_kind(name: str, world: World) -> tuple[str, ...]:
+    """Return the findings of the listed scopes that have the same kind and mode as this one."""
     alike = (
         each["findings"]
         for other, each in _entries_for_models().items()

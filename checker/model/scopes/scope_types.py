@@ -70,13 +70,22 @@ class Scope:
     """The lines of the run that has built its initial state, where a report has to show them."""
     again: str = ""
     """The command that shows it again, if `check` cannot."""
+    file: str = ""
+    """The user's file that defines it; empty for the listed scopes and their variants."""
+    confirm: Callable[[], None] | None = None
+    """Called if a scope in a file holds. It raises if a fault that it asks for never happens."""
 
     @property
     def command(self) -> str:
         """The command line that searches this scope."""
         if self.again:
             return self.again
-        return " --without ".join((f"malachi-model check {shlex.quote(self.name)}", *self.without))
+        argument = shlex.quote(self.argument_for(self.name))
+        return " --without ".join((f"malachi-model check {argument}", *self.without))
+
+    def argument_for(self, name: str) -> str:
+        """Return what a command has to be given for this scope, or for a variant of this name."""
+        return f"{self.file}:{name}" if self.file else name
 
     @property
     def is_small(self) -> bool:

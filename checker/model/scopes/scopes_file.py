@@ -15,7 +15,11 @@ from malachi_model.checker.model.scopes.scope_types import Level, Size
 from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml
 from malachi_model.checker.support.wording import DataFileError, unknown
 
-_CACHE_IGNORES = ("_file", "read_text")  # models use them only to find the line of a mistake
+_CACHE_IGNORES = (
+    "_path_of",
+    "_file",
+    "read_text",
+)  # models use them only to find the line of a mistake
 
 Table = Mapping[str, Any]
 
@@ -82,6 +86,7 @@ MOST_IN_OPEN = 3
 
 Such a search has names for the records of only this many frontends.
 """
+MOST_COORDINATORS = 9
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -90,30 +95,48 @@ def _file() -> Path:
     return Path(__file__).resolve().with_name("scopes.toml")
 
 
+def _path_of(file: str) -> Path:
+    """Return the path of a user's file of scopes, or without one that of `scopes.toml`."""
+    return Path(file) if file else _file()
+
+
 def read_entries() -> Mapping[str, Table]:
     """Read and validate the table of each scope in `scopes.toml`.
 
     A scope's script (its list of client and cluster actions) is parsed only later, when its model
     is built.
     """
-    try:
-        entries = read_toml(_file())
-    except UnreadableError as error:
-        raise DataFileError(error.with_location(_file())) from None
+    entries = read_entries_of("")
     for name, entry in entries.items():
         for word, reason in mistakes_in(entry):
             raise error_at(name, word, reason)
     return entries
 
 
-def error_at(scope: str, words: str, reason: str) -> DataFileError:
-    """Return an error about a scope, with its location in `scopes.toml` where it has one.
+def read_entries_of(file: str) -> Mapping[str, Table]:
+    """Read a user's file of scopes, or without one `scopes.toml`, and validate nothing yet."""
+    path = _path_of(file)
+    try:
+        return read_toml(path)
+    except UnreadableError as error:
+        raise DataFileError(error.with_location(path)) from None
+
+
+class ScopeError(DataFileError):
+    """A mistake in a scope's entry. It keeps the arguments of `error_at`, to be located anew."""
+
+    scope = words = reason = ""
+
+
+def error_at(scope: str, words: str, reason: str, file: str = "") -> DataFileError:
+    """Return an error about a scope, with its location in `file` or else in `scopes.toml`.
 
     The location is the first line of the scope's entry that contains `words`, or else its heading.
     """
     if "steps=" in scope:  # the name itself is the script
         return DataFileError(reason)
-    text = read_text(_file())
+    path = _path_of(file)
+    text = read_text(path)
     entry = scope if f'["{scope}"' in text else scope.partition(":")[0]
     heading = re.compile(rf'\["?{re.escape(entry)}[]."]')
     lines, is_inside = {}, False
@@ -122,7 +145,10 @@ def error_at(scope: str, words: str, reason: str) -> DataFileError:
         if is_inside and not line.startswith(("sentence", "#")):
             lines[number] = line
     at = next((at for at, line in lines.items() if words in line), min(lines, default=0))
-    return DataFileError(f"{_file()}{f':{at}' if at else ''}: in {scope}, {reason}")
+    shown = scope if scope.isprintable() else repr(scope)
+    error = ScopeError(f"{path}{f':{at}' if at else ''}: in {shown}, {reason}")
+    error.scope, error.words, error.reason = scope, words, reason
+    return error
 
 
 def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
@@ -187,6 +213,10 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     for key, most in limits.items():
         if not 1 <= getattr(bounds, key) <= most:
             raise error_at(name, key, f"`{key}` has to be from 1 to {most}")
+    if bounds.coordinators > MOST_COORDINATORS:
+        raise error_at(
+            name, "coordinators", f"`coordinators` has to be at most {MOST_COORDINATORS}"
+        )
     return table
 
 

@@ -1,0 +1,196 @@
+"""`check`: searches one scope with a user's invariants, rules or roles."""
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, fields, replace
+from functools import wraps
+from typing import Any, Literal
+
+from malachi_model.checker.library import arguments, own_invariants, replacing
+from malachi_model.checker.library.own_invariants import Harm, Invariant
+from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.network import scope_model
+from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.scopes import building, naming
+from malachi_model.checker.model.scopes.own_scopes import Definition, definitions_in
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import IN_FILE, no_such_scope, scope_named
+from malachi_model.checker.model.scopes.target_scopes import bounds_of
+from malachi_model.checker.report.failures import broken_lines, counterexample_lines
+from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report, Trace
+from malachi_model.checker.support.wording import DataFileError, counted
+
+
+@dataclass(frozen=True, slots=True)
+class CheckResult:
+    """What `check` has found. It is true only if all holds, and prints as the command's report."""
+
+    verdict: Literal["holds", "broken", "undecided"]
+    """`undecided` if a limit stopped the search, or if it never called a function of yours."""
+    states: int
+    """How many states were searched."""
+    invariant: str | None
+    """The name of the invariant that is broken, if one is."""
+    steps: tuple[str, ...] = field(repr=False)
+    """The steps of a shortest counterexample, if there is one."""
+    _text: str = field(repr=False)
+
+    def __bool__(self) -> bool:
+        return self.verdict == "holds"
+
+    def __str__(self) -> str:
+        return self._text
+
+
+def check(
+    scope: str | os.PathLike[str],
+    *,
+    invariants: Iterable[Invariant] = (),
+    rules: Mapping[str, Callable[..., Any]] | None = None,
+    roles: Roles | None = None,
+    max_states: int | None = None,
+) -> CheckResult:
+    """Search every state of a scope, on one core and without the cache.
+
+    `scope` is a name from `malachi-model scopes`, a TOML file with one scope, or `FILE.toml:NAME`.
+    `invariants` are checked beside the scope's own. Each returns None if it holds, and otherwise
+    the harm in words. `rules` replaces functions by name: those of `reference.target`, as
+    `store.committed_end`, or fields of `Rules`, as `fence`. `roles` replaces step functions of
+    the target.
+    """
+    if max_states is not None:
+        arguments.integer("max_states", max_states, 1)
+    definition = _definition_of(scope)
+    watch = _Watch()
+    own = [
+        own_invariants.as_harm(watch.add("an invariant", each))
+        for each in arguments.many("invariants", invariants)
+    ]
+    replaced = {
+        arguments.of_type("a rule's name", name, str): watch.add(f"the rule {name}", each)
+        for name, each in arguments.pairs("rules", rules or {})
+    }
+    if roles is not None:
+        roles = watch.add_roles(arguments.of_type("roles", roles, Roles))
+    model = _model_of(definition, own, replaced, roles)
+    names = [law.name for law in model.laws] + [law.name for law in model.step_laws]
+    for each in own:
+        if names.count(each.__name__) > 1:
+            raise ValueError(f"two invariants have the name {each.__name__}: rename one")
+
+    report = search(model, max_states=max_states, options=Options(workers=1))
+    searched = replace(definition.scope, build=lambda: model)
+    if report.trace is not None:
+        lines = _failure_lines(searched, report.trace, own)
+        steps = tuple(move.label for move in report.trace.moves)
+        return CheckResult("broken", report.states, report.trace.law.name, steps, "\n".join(lines))
+    doubts = [*_doubts_about(report), *watch.never_called()]
+    if searched.confirm is not None and not doubts:
+        _as_value_error(searched.confirm)
+    verdict: Literal["holds", "undecided"] = "undecided" if doubts else "holds"
+    notes = [*doubts, *(f"not reached: {goal.name}" for goal in report.goals if not goal.reached)]
+    known = f" but for {', '.join(report.but_for)}" if report.but_for and not doubts else ""
+    heading = f"{searched.name}: {verdict}{known}, {counted(report.states, 'state')}"
+    return CheckResult(verdict, report.states, None, (), "\n  ".join([heading, *notes]))
+
+
+class _Watch:
+    """Notes which of the user's functions a search calls. One that it skips is not checked."""
+
+    def __init__(self) -> None:
+        self._uncalled: dict[Function, str] = {}
+
+    def add(self, what: str, function: Function) -> Function:
+        """Return a function that does the same, and notes its first call."""
+        given: object = function
+        if not callable(given):
+            raise TypeError(f"{what} must be a function, not {type(given).__name__}")
+
+        @wraps(function)
+        def watched(*values: object, **named: object) -> object:
+            self._uncalled.pop(watched, None)
+            return function(*values, **named)
+
+        self._uncalled[watched] = f"{watched.__name__} ({what})"
+        return watched
+
+    def add_roles(self, roles: Roles) -> Roles:
+        """Return roles whose replaced step functions are watched."""
+        own = {
+            each.name: self.add(f"the role {each.name}", getattr(roles, each.name))
+            for each in fields(roles)
+            if getattr(roles, each.name) is not each.default
+        }
+        return replace(roles, **own)
+
+    def never_called(self) -> list[str]:
+        """Return a line for each function that has not been called."""
+        return [f"this scope never calls {each}" for each in self._uncalled.values()]
+
+
+def _as_value_error(function: Callable[[], Any]) -> Any:  # noqa: ANN401 - what the function returns
+    """Call a function. A mistake in a file of scopes is a wrong argument here."""
+    try:
+        return function()
+    except DataFileError as error:
+        raise ValueError(str(error)) from None
+
+
+def _definition_of(given: str | os.PathLike[str]) -> Definition:
+    name = os.fspath(given) if isinstance(given, os.PathLike) else given
+    if in_file := IN_FILE.fullmatch(arguments.of_type("scope", name, str)):
+        found: list[Definition] = _as_value_error(lambda: definitions_in(*in_file.groups()))
+        if len(found) > 1:
+            first = f"{name}:{found[0].scope.name}"
+            raise ValueError(f"{name} has {len(found)} scopes: name one, as in {first!r}")
+        return found[0]
+    scope = scope_named(name)
+    if scope is None:
+        raise ValueError(no_such_scope(name))
+    if scope.is_target:
+        return Definition(scope, bounds_of(scope.name, naming.scope_entries()))
+    world = naming.settings_named(scope.name)
+    if world is None:
+        raise ValueError(f"{name} runs no rules of the reference: choose another scope")
+    return Definition(scope, world, naming.tolerated_findings(scope.name))
+
+
+def _model_of(
+    definition: Definition, own: list[Harm], rules: Mapping[str, Function], roles: Roles | None
+) -> Model:
+    name, settings = definition.scope.name, definition.settings
+    if isinstance(settings, Bounds):
+        roles = replacing.roles_replacing(roles or Roles(), rules) if rules else roles or Roles()
+        return scope_model.build_model(name, settings, roles, own_invariants.target_invariants(own))
+    if roles is not None:
+        raise ValueError(f"{name} is no scope of the target, and has no roles: replace `rules`")
+    changed = replacing.rules_replacing(naming.rules_for(name, settings), rules)
+    model = _as_value_error(
+        lambda: building.build_model(name, settings, changed, definition.tolerated)
+    )
+    return own_invariants.with_own_laws(model, own)
+
+
+def _doubts_about(report: Report) -> Iterator[str]:
+    """Yield why a search without a counterexample does not show that all holds."""
+    if report.stopped_by is not None:
+        yield f"stopped by {report.stopped_by}: what was searched holds, the rest is open"
+    elif report.states == 1:
+        yield "no step changes anything in it"
+
+
+def _failure_lines(scope: Scope, trace: Trace, own: list[Harm]) -> Iterator[str]:
+    broken = next((each for each in own if each.__name__ == trace.law.name), None)
+    if broken is None or scope.is_target:
+        harm = describe_harm(scope, trace)
+    else:
+        last = trace.moves[-1].parts if trace.moves else trace.initial
+        harm = f"{own_invariants.harm_in(broken, last)}."
+    yield f"The shortest run has {counted(len(trace.moves), 'step')}, in {scope.name}:"
+    yield from counterexample_lines(scope, trace, None, is_whole=False)[0]
+    yield ""
+    yield from broken_lines(scope, trace.law, harm)

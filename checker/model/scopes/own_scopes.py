@@ -1,0 +1,156 @@
+"""Scopes in a user's own file, which has the format of `scopes.toml` without recorded results."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from malachi_model.checker.model.findings.holes import CAUSES, open_holes
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.scopes import naming
+from malachi_model.checker.model.scopes.building import build_model, reject_impossible_faults
+from malachi_model.checker.model.scopes.naming import rules_for
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
+from malachi_model.checker.model.scopes.scopes_file import (
+    ScopeError,
+    Table,
+    error_at,
+    mistakes_in,
+    read_entries_of,
+)
+from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_scope
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.wording import DataFileError, unknown
+
+OWN_KEYS = ("sentence", "findings", "world", "network")
+NAME = re.compile(r"[A-Za-z0-9_-]+")
+SENTENCE = "a scope of one's own"
+
+
+class Definition(NamedTuple):
+    """A scope, with all that is needed to build its model from other rules or invariants."""
+
+    scope: Scope
+    settings: World | Bounds
+    tolerated: tuple[str, ...] = ()
+
+
+def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
+    """Return all scopes of a file, or the chosen one. Raises DataFileError for any mistake.
+
+    The chosen name may select a mode or repairs, as `mine-repaired` does.
+    """
+    entries = read_entries_of(file)
+    if not entries:
+        raise DataFileError(f"{file} has no scope: docs/guides/python.md shows one")
+    with _locating_errors(file):
+        settings = _settings_in(entries)
+        found = []
+        for name in entries if chosen is None else [chosen]:
+            stem = naming.parse_name(name).world
+            if stem not in entries:
+                raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
+            if isinstance(own := settings[stem], World):
+                definition = _of_world(file, name, entries[stem], own)
+            else:
+                definition = _of_network(file, name, entries, own)
+            definition.scope.build()  # its lines are read only here, and no search has begun yet
+            found.append(definition)
+    return found
+
+
+@contextmanager
+def _locating_errors(file: str) -> Iterator[None]:
+    """Let a mistake in a scope name its line in this file, and not one of `scopes.toml`."""
+    try:
+        yield
+    except ScopeError as error:
+        raise error_at(error.scope, error.words, error.reason, file) from None
+
+
+def _settings_in(entries: Mapping[str, Table]) -> dict[str, World | Bounds]:
+    worlds, tables = dict(naming.settings_by_name()), {**naming.scope_entries(), **entries}
+    found: dict[str, World | Bounds] = {}
+    for name, entry in entries.items():
+        for words, reason in _mistakes(name, entry):
+            raise error_at(name, words, reason)
+        if "network" in entry:
+            found[name] = bounds_of(name, tables)
+        else:
+            found[name] = worlds[name] = naming.world_of(name, entry["world"], worlds)
+    return found
+
+
+def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
+    """Yield (offending word, reason) for the mistakes in an entry. Only the first is reliable."""
+    if not isinstance(entry, dict):
+        yield "", "a table such as [mine.world] is due; to run a case, use `malachi-model judge`"
+        return
+    yield from mistakes_in(entry)
+    for key in (each for each in entry if each not in OWN_KEYS):
+        yield key, f"`{key}` is only for the listed scopes: take it out"
+    if not NAME.fullmatch(name) or naming.parse_name(name).world != name:
+        yield "", "the name must have only letters, digits, _ and -, and no suffix such as -raft"
+    if name == naming.RUN or name in naming.scope_entries() or scope_named(name) is not None:
+        yield "", "the name is that of a listed scope: choose another"
+    if "world" not in entry and "network" not in entry:
+        yield "", "a table `world` or `network` is missing"
+    if "findings" in entry:
+        from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
+
+        if "network" in entry:
+            yield "findings", "the target protocol has no known findings: take out `findings`"
+        known = [each.name for each in (CAUSES if "script" in entry["world"] else FINDINGS)]
+        for each in entry["findings"]:
+            if each not in known:
+                yield each, unknown("finding", each, known, "malachi-model findings")
+
+
+def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: Bounds) -> Definition:
+    if name not in entries:
+        raise DataFileError(f"{file}: {name}: a scope of the target has no modes and no repairs")
+    tables = {**naming.scope_entries(), **entries, name: {"sentence": SENTENCE, **entries[name]}}
+    return Definition(replace(target_scope(name, tables), file=file), bounds)
+
+
+def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
+    parsed = naming.parse_name(name)
+    if parsed.settings or parsed.stores:
+        raise DataFileError(f"{file}: {name}: give these settings in the file, not in the name")
+    if parsed.repairs and world.script is None:
+        raise DataFileError(f"{file}: {parsed.world} has no script, and only scripts take repairs")
+    if parsed.mode != "raft" and (parsed.repairs or naming.has_todays_callers(world)):
+        raise DataFileError(f"{file}: {name}: repairs and today's callers need the mode raft")
+    world = replace(world, is_sure=False) if parsed.repairs else world
+    rules = rules_for(name, world)
+    tolerated = tuple(entry.get("findings", ()))
+    if naming.tolerates_open_holes(name, world):
+        tolerated = tuple(each.name for each in open_holes(rules.repairs))
+    elif world.script is None and "findings" not in entry:
+        tolerated = naming.findings_of_kind(name, world)
+    confirm: Callable[[], None] | None = None
+    if world.script is not None and not (world.script.is_open or parsed.repairs):
+        confirm = partial(_reject_impossible_faults, file, name, world)
+    scope = Scope(
+        name,
+        entry.get("sentence", SENTENCE),
+        partial(_model, name, world, tolerated),
+        show=formatter_of(world),
+        mode=parsed.mode,
+        file=file,
+        confirm=confirm,
+    )
+    return Definition(scope, world, tolerated)
+
+
+def _model(name: str, world: World, tolerated: tuple[str, ...]) -> Model:
+    return build_model(name, world, rules_for(name, world), tolerated)
+
+
+def _reject_impossible_faults(file: str, name: str, world: World) -> None:
+    with _locating_errors(file):
+        reject_impossible_faults(name, world, rules_for(name, world))

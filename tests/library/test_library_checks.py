@@ -1,0 +1,208 @@
+"""Checks of one's own: `check FILE`, and `malachi_model.check`."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model import Roles, check
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.target import producing, ring, store
+
+SCOPES = """
+[batch.network]
+first = ["p0 asks f1 to produce a"]
+requests = ["p1 asks f1 to produce a"]
+
+[overtake.world.script]
+together = [["f1 produces a0"], ["f1 rolls"]]
+
+[strict]
+findings = []
+world.like = "race"
+"""
+
+
+@pytest.fixture(autouse=True)
+def file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    path = tmp_path / "mine.toml"
+    path.write_text(SCOPES, "utf-8")
+    return path
+
+
+def on_the_primary(_segment, copy, _lead):
+    return copy.span.end
+
+
+def test_the_command_reads_a_file_with_bom_and_crlf(file, capsys):
+    file.write_bytes(SCOPES.replace("\n", "\r\n").encode("utf-8-sig"))
+
+    assert run(["check", "mine.toml"]) == Exit.BROKEN
+
+    printed = capsys.readouterr().out
+    for words in ("batch: holds", "overtake: holds", "strict: broken", "check mine.toml:strict"):
+        assert words in printed
+    assert str(check("mine.toml:strict")) in printed
+
+
+def test_a_script_in_a_file_takes_repairs(capsys):
+    assert run(["check", "mine.toml:overtake", "--repaired"]) == Exit.OK
+
+    assert "overtake-repaired: holds" in capsys.readouterr().out
+
+
+BAD = {
+    "mine.toml has no scope": "",
+    "mine.toml:1: not TOML": "[a\n",
+    "malachi-model judge": 'title = "a case"',
+    "mine.toml:2: in a, there is no setting 'fault'": "[a.world]\nfault = 1",
+    "mine.toml:2: in a, `size` is only": "[a]\nsize = [1, 1, 1]\nworld = {}",
+    "a table `world` or `network` is missing": "[a]",
+    "that of a listed scope": "[roll.world]",
+    "no suffix": "[a-repaired.world]",
+    "in 'a\\nb', the name": '["a\\nb".world]',
+    "no finding 'F0'": '[a]\nfindings = ["F0"]\nworld = {}',
+    "mine.toml:2: in a, no world 'b'": '[a.world]\nlike = "b"',
+    "mine.toml:3: in a, 'p1 sings'": '[a.network]\nbrokers = 3\nrequests = ["p1 sings"]',
+    "mine.toml:2: in a, ": '[a.world.script]\nfirst = ["f1 sings"]',
+    "`coordinators` has to be": "[a.network]\ncoordinators = 1000000",
+    "happens in no run": '[a.world.script]\nfirst = ["f2 restarts, but the batch is lost"]',
+}
+
+
+@pytest.mark.parametrize("words", BAD)
+def test_a_bad_file_gets_one_line(words, file, capsys):
+    file.write_text(BAD[words], "utf-8")
+
+    assert run(["check", "mine.toml"]) == Exit.USAGE
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert words in line
+    with pytest.raises(ValueError, match=r"mine\.toml") as raised:
+        check(file.name)
+    assert str(raised.value) in line
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("check absent.toml", "absent.toml cannot be read"),
+        ("check mine.toml:batc", "no scope 'batc'"),
+        ("check mine.toml:strict --repaired", "only scripts take repairs"),
+        ("check mine.toml:strict:faults=2", "in the file, not in the name"),
+        ("check mine.toml ./mine.toml", "both have a scope batch"),
+        ("check mine.toml --shard 1/2", "--shard needs a listed scope"),
+        ("check mine.toml --out saved", "--out needs a listed scope, and overtake"),
+        ("graph mine.toml", "Only `check` reads"),
+    ],
+)
+def test_what_a_file_cannot_do_is_refused(arguments, words, capsys):
+    assert run(arguments.split()) == Exit.USAGE
+
+    assert words in capsys.readouterr().err
+
+
+def test_a_replaced_rule_gives_a_counterexample_and_leaves_the_reference_alone():
+    result = check("mine.toml:batch", rules={"store.committed_end": on_the_primary})
+
+    assert (bool(result), result.invariant) == (False, "no_acknowledged_record_is_lost")
+    assert result.steps[-1] in str(result)
+    assert check("mine.toml:batch")
+
+
+def test_a_rule_is_replaced_where_another_module_calls_it():
+    def too_far(produce, stored):
+        return producing.acknowledge(produce, replace(stored, offset=stored.offset + 1))
+
+    assert check("mine.toml:batch", rules={"producing.acknowledge": too_far}).verdict == "broken"
+    assert check("mine.toml:batch", rules={"ring.routed": ring.routed})
+
+
+def test_a_replaced_role_gives_a_counterexample():
+    def forgetful(state, event):
+        after, sends = store.step(state, event)
+        return (after if after.leads else state), sends
+
+    assert check("mine.toml:batch", roles=Roles(store=forgetful)).verdict == "broken"
+
+
+def test_a_rule_of_the_documented_protocol_is_replaced():
+    result = check("race-raft", rules={"fence": lambda log: (log, 0, 0)})
+
+    assert result.invariant == "a_fence_answers_where_the_log_ends"
+
+
+def short(truth, segment):
+    return "it is long" if truth.content(segment).end > 1 else None
+
+
+def unanswered(truth, call):  # noqa: ARG001
+    return "it is answered" if call.result else None
+
+
+def unchanged(truth, change):  # noqa: ARG001
+    return "it has changed"
+
+
+def unlisted(metadata):
+    return "it is listed" if metadata.segments else None
+
+
+def headless(metadata, frontend):  # noqa: ARG001
+    return not frontend.heads
+
+
+@pytest.mark.parametrize(
+    ("scope", "invariant", "harm"),
+    [
+        ("batch", short, "it is long"),
+        ("batch", unanswered, "it is answered"),
+        ("batch", unchanged, "it has changed"),
+        ("overtake", unlisted, "it is listed"),
+        ("strict", headless, "at f1, headless returns False"),
+    ],
+)
+def test_an_invariant_of_ones_own_is_broken_in_a_few_lines(scope, invariant, harm):
+    result = check(f"mine.toml:{scope}", invariants=[invariant])
+
+    assert (result.verdict, result.invariant) == ("broken", invariant.__name__)
+    assert str(result).endswith(f"Harm: {harm}.")
+    assert len(str(result).splitlines()) < 25
+
+
+def test_a_true_invariant_holds():
+    result = check("mine.toml:overtake", invariants=[lambda metadata: len(metadata.topics) == 1])
+
+    assert str(result) == f"overtake: holds, {result.states} states"
+
+
+def test_a_search_that_shows_nothing_is_undecided():
+    unused = check("mine.toml:batch", rules={"store.heal": store.heal})
+    stopped = check("race-raft", max_states=1)
+
+    assert (unused.verdict, stopped.verdict, bool(unused)) == ("undecided", "undecided", False)
+    assert "never calls heal" in str(unused)
+
+
+WRONG = {
+    "no scope 'rol'": lambda: check("rol"),
+    "scope must be str": lambda: check(3),
+    "has 3 scopes": lambda: check("mine.toml"),
+    "runs no rules": lambda: check("fencecore-2-1-1"),
+    "invariants must be a list": lambda: check("race", invariants=short),
+    "an invariant must be a function": lambda: check("race", invariants=["short"]),
+    "must have the parameters": lambda: check("race", invariants=[short]),
+    "two invariants have the name": lambda: check("race", invariants=[unlisted] * 2),
+    "store.committed_end": lambda: check("mine.toml:batch", rules={"store.commited_end": short}),
+    "must take .segment, copy, lead.": lambda: check(
+        "mine.toml:batch", rules={"store.committed_end": short}
+    ),
+    "has no roles": lambda: check("race", roles=Roles()),
+}
+
+
+@pytest.mark.parametrize("cause", WRONG)
+def test_a_wrong_argument_raises_with_its_cause(cause):
+    with pytest.raises((TypeError, ValueError), match=cause):
+        WRONG[cause]()
