@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.commands import manual
+from malachi_model.checker.library import api_page
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
@@ -164,6 +165,7 @@ def main(limit: int | None = None) -> str | None:
     print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
     renumber_survivors()
     (ROOT / "docs/reference/commands.md").write_text(manual.page(), "utf-8")
+    (ROOT / "docs/reference/python.md").write_text(api_page.page(), "utf-8")
     for path, text in derived_files().items():
         path.write_text(text, "utf-8")
     try:

@@ -285,6 +285,7 @@ def test_the_library_loads_neither_z3_nor_llvm():
     program = (
         "import sys; from malachi_model import *; "
         "c = Cluster(); c.create_topic('t'); c.produce('t', b'a'); assert c.judge(); "
+        "Broker.open().create_topic('t', 1); "
         "print(sorted({'z3', 'llvmlite', 'hypothesis'} & set(sys.modules)))"
     )
 

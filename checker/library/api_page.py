@@ -1,0 +1,117 @@
+"""Generates the manual's page of the Python API from the library's signatures and docstrings.
+
+`python -m malachi_model.checker.library.api_page` prints it, and `docs/reference/python.md` holds
+the output. It reads the source, and so needs no extra.
+"""
+
+import ast
+import inspect
+import re
+import sys
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+
+import malachi_model
+
+INTRODUCTION = (
+    "# Python API\n\n"
+    "These are the names of `malachi_model`, from their docstrings. "
+    "[The guide](../guides/python.md) has examples. "
+    "Wrong arguments raise `TypeError` or `ValueError`, and change nothing.\n"
+)
+RETURNED = {
+    "Pending": "checker.library.requests",
+    "InFlight": "checker.library.cluster",
+    "Verdict": "checker.library.cluster",
+    "Placement": "spec.vocabulary",
+    "Page": "spec.vocabulary",
+    "Segment": "reference.target.values",
+    "Truth": "checker.model.network.truth",
+    "Call": "checker.model.network.truth",
+    "Change": "checker.model.network.listing_invariants",
+    "Metadata": "reference.controlplane",
+    "Frontend": "reference.frontend",
+}
+"""The classes whose values a program gets from the library, each with its module."""
+OPENED = frozenset({"Broker", "ClusterMachine", "RequestError"})
+"""The classes whose constructor a program does not call."""
+
+
+def page() -> str:
+    """Return the page as Markdown."""
+    lines = [INTRODUCTION]
+    for name, home in malachi_model._HOMES.items():  # noqa: SLF001 - the list of this package
+        lines += [f"## {name}\n", *_entry(_definition(name, home))]
+    lines.append("## Values that you are given\n")
+    for name, home in RETURNED.items():
+        lines += [
+            f"### {name}\n",
+            f"In `malachi_model.{home}`.\n",
+            *_entry(_definition(name, home)),
+        ]
+    return "\n".join(lines).rstrip() + "\n"
+
+
+def _definition(name: str, home: str) -> ast.ClassDef | ast.FunctionDef:
+    spec = find_spec(f"malachi_model.{home}")
+    assert spec is not None
+    body = ast.parse(Path(str(spec.origin)).read_text("utf-8")).body
+    return next(
+        each
+        for each in body
+        if isinstance(each, ast.ClassDef | ast.FunctionDef) and each.name == name
+    )
+
+
+def _entry(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
+    if isinstance(node, ast.FunctionDef):
+        yield f"`{_signature(node, node.name)}`\n"
+    yield f"{_prose(ast.get_docstring(node))}\n"
+    if isinstance(node, ast.ClassDef):
+        yield from _members(node)
+        yield ""
+
+
+def _members(node: ast.ClassDef) -> Iterator[str]:
+    """Yield a list item for each public attribute and method of a class."""
+    for member, following in zip(node.body, [*node.body[1:], None], strict=True):
+        match member:
+            case ast.FunctionDef(name="__init__") if node.name not in OPENED:
+                shown, said = _signature(member, node.name), ast.get_docstring(member)
+            case ast.FunctionDef(name=name) if not name.startswith("_"):
+                shown, said = _signature(member, name), ast.get_docstring(member)
+            case ast.AnnAssign(target=ast.Name(id=name)) if not name.startswith("_"):
+                shown, said = _attribute(member), _string_in(following)
+            case _:
+                continue
+        yield f"- `{shown}`: {_prose(said, ' ')}" if said else f"- `{shown}`"
+
+
+def _attribute(node: ast.AnnAssign) -> str:
+    return ast.unparse(node).partition(" = field(")[0]
+
+
+def _string_in(node: ast.stmt | None) -> str | None:
+    match node:
+        case ast.Expr(value=ast.Constant(value=str(text))):
+            return inspect.cleandoc(text)
+        case _:
+            return None
+
+
+def _signature(node: ast.FunctionDef, name: str) -> str:
+    result = "None" if node.returns is None else ast.unparse(node.returns)
+    if any(ast.unparse(each) == "property" for each in node.decorator_list):
+        return f"{name}: {result}"
+    parameters = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(node.args)).replace("=", " = ")
+    return f"{name}({parameters})" + ("" if result == "None" else f" -> {result}")
+
+
+def _prose(docstring: str | None, between: str = "\n\n") -> str:
+    """Return a docstring with each paragraph on one line."""
+    return between.join(" ".join(each.split()) for each in (docstring or "").split("\n\n"))
+
+
+if __name__ == "__main__":
+    sys.stdout.write(page())
