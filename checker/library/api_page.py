@@ -26,7 +26,11 @@ RETURNED = {
     "Verdict": "checker.library.cluster",
     "Placement": "spec.vocabulary",
     "Page": "spec.vocabulary",
-    "Segment": "reference.target.values",
+    "Roll": "spec.vocabulary",
+    "Segment of the documented protocol": "spec.vocabulary",
+    "Segment of the target": "reference.target.values",
+    "Copy": "reference.target.store",
+    "Span": "reference.target.values",
     "Truth": "checker.model.network.truth",
     "Call": "checker.model.network.truth",
     "Change": "checker.model.network.listing_invariants",
@@ -36,6 +40,12 @@ RETURNED = {
 """The classes whose values a program gets from the library, each with its module."""
 OPENED = frozenset({"Broker", "ClusterMachine", "RequestError"})
 """The classes whose constructor a program does not call."""
+FOR_PROGRAMS = {
+    "Roles": (),
+    "Span": ("end",),
+    "Truth": ("history", "topic", "log", "listed", "content", "copy_on"),
+}
+"""The only methods to show of the classes whose other methods serve the checker."""
 
 
 def page() -> str:
@@ -44,9 +54,10 @@ def page() -> str:
     for name, home in malachi_model._HOMES.items():  # noqa: SLF001 - the list of this package
         lines += [f"## {name}\n", *_entry(_definition(name, home))]
     lines.append("## Values that you are given\n")
-    for name, home in RETURNED.items():
+    for title, home in RETURNED.items():
+        name = title.partition(" ")[0]
         lines += [
-            f"### {name}\n",
+            f"### {title}\n",
             f"In `malachi_model.{home}`.\n",
             *_entry(_definition(name, home)),
         ]
@@ -77,6 +88,8 @@ def _members(node: ast.ClassDef) -> Iterator[str]:
     """Yield a list item for each public attribute and method of a class."""
     for member, following in zip(node.body, [*node.body[1:], None], strict=True):
         match member:
+            case ast.FunctionDef(name=name) if name not in FOR_PROGRAMS.get(node.name, [name]):
+                continue
             case ast.FunctionDef(name="__init__") if node.name not in OPENED:
                 shown, said = _signature(member, node.name), ast.get_docstring(member)
             case ast.FunctionDef(name=name) if not name.startswith("_"):

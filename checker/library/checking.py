@@ -122,7 +122,7 @@ class _Watch:
         """Return roles whose replaced step functions are watched."""
         own = {
             each.name: self.add(f"the role {each.name}", getattr(roles, each.name))
-            for each in fields(roles)
+            for each in fields(Roles)
             if getattr(roles, each.name) is not each.default
         }
         return replace(roles, **own)

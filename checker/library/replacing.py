@@ -44,8 +44,8 @@ def roles_replacing(roles: Roles, own: Mapping[str, Function]) -> Roles:
     for module in modules.values():
         copied = {name: copies.get(id(value), value) for name, value in vars(module).items()}
         vars(copies[id(module)]).update(copied)
-    steps = (getattr(roles, each.name) for each in fields(roles))
-    return Roles(*(copies.get(id(step), step) for step in steps))
+    steps = {each.name: getattr(roles, each.name) for each in fields(Roles)}
+    return replace(roles, **{name: copies.get(id(step), step) for name, step in steps.items()})
 
 
 def _with_globals(function: FunctionType, names: dict[str, Any]) -> FunctionType:
