@@ -12,7 +12,6 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,
-    ByteSize,
     Millis,
     Offset,
     Page,
@@ -455,8 +454,8 @@ class Healed:
 class Retaining:
     """Retention has been asked to apply these limits, and has chosen the segments to remove."""
 
-    max_age: Millis | None
-    max_bytes: ByteSize | None
+    max_age: int | None
+    max_bytes: int | None
     now: Millis
     """The true time, whatever the coordinator's clock says."""
     chosen: frozenset[SegmentId]
