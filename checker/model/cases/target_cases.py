@@ -14,7 +14,7 @@ from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.random_runs import Run, with_messages_judged
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
 from malachi_model.checker.model.network.statements import statement_of
@@ -193,7 +193,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
             taken.append(case_types.StepDone(wording.step_text(played), tuple(effects)))
     broken = tuple(
         case_types.Violated(len(taken), name, statement_of(name).clause, harm)
-        for name, harm in player.breaches
+        for name, harm in with_messages_judged(Run(player, ())).player.breaches
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
     return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player))
