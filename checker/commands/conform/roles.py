@@ -70,6 +70,8 @@ class Results:
 
     passed: list[str] = field(default_factory=list)
     failed: tuple[str, Failure] | None = None
+    steps: int = 0
+    """How many steps the program's nodes took in the runs that passed."""
 
 
 def run_role(asked: RoleOptions) -> int:
@@ -83,9 +85,12 @@ def run_role(asked: RoleOptions) -> int:
             raise CommandError(f"{error}; no {asked.role} was judged") from None
         finally:
             programs.close()
+    if results.failed is None and not results.steps:
+        said = f"no step of the selected runs reaches a {asked.role}: select others"
+        raise CommandError(said, Exit.UNDETERMINED)
     if results.failed is None:
         count = counted(len(results.passed), "run")
-        say(f"the {asked.role} passes {count}, in which it answered {programs.events:,} events")
+        say(f"the {asked.role} passes {count}, in which it took {counted(results.steps, 'step')}")
     else:
         report_failure(asked, *results.failed)
         say(f"the {asked.role} fails, after {len(results.passed)} of {len(plays)} runs had passed")
@@ -150,6 +155,7 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                 )
                 break
             results.passed.append(name)
+            results.steps += trial.cast.steps
             if trial.remark:
                 remarks.append(f"{name}: {trial.remark}")
     for remark in remarks:

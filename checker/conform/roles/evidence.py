@@ -108,6 +108,9 @@ class Evidence:
         segment = getattr(message, "segment", None)
         if segment is not None and segment not in self.segments.get(segment.id, ()):
             yield Flaw("TGT-37" if is_frontend else "TGT-46", "has a segment that no view showed")
+        added = getattr(message, "operation", None)
+        if isinstance(added, m.AddVnode) and added.vnode not in node.settings.tokens:
+            yield Flaw("TGT-36", "adds a vnode that has no token")
         yield from self._flaws_in_closing(node.settings, message)
         yield from self._flaws_in_a_job(send) if is_frontend else self._flaws_in_upkeep(send)
 

@@ -58,8 +58,6 @@ class Programs:
 
     def __init__(self, role: str, start: Callable[[], Process], root: Path) -> None:
         self.role = role
-        self.events = 0
-        """How many events the program has answered."""
         self.lines: list[Line] = []
         """The lines of the current run."""
         self._start = start
@@ -95,7 +93,6 @@ class Programs:
         except MalformedError as error:
             said = f"gave a malformed answer: {error}"
             raise self._failure(name, event, "error/protocol", said) from None
-        self.events += 1
         # The network repeats messages by itself. Doubling at each step would only flood it.
         return tuple(dict.fromkeys(sends))
 

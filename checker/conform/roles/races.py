@@ -1,4 +1,4 @@
-"""The arranged races of a role's test: those that show the seeded defects, and some restarts."""
+"""The arranged races of a role's test: those that show the seeded defects, and some more."""
 
 from collections.abc import Mapping
 
@@ -6,7 +6,29 @@ from malachi_model.checker.model.defects.target import arrangements
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE, BIND, FIRST
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart
-from malachi_model.checker.model.network.stage import Stage, batch, kind
+from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.values import Span
+from malachi_model.spec.commands import (
+    BindTopicPolicy,
+    CreateTopic,
+    DeleteTopic,
+    MergeRanges,
+    SealTopic,
+    SplitRange,
+)
+from malachi_model.spec.vocabulary import (
+    START,
+    Cursor,
+    Group,
+    Offset,
+    PolicyName,
+    RangeId,
+    Record,
+    Sequence,
+    TopicName,
+    VnodeId,
+)
 
 
 def _restart_all(stage: Stage) -> None:
@@ -14,11 +36,154 @@ def _restart_all(stage: Stage) -> None:
         stage.do(Restart(node))
 
 
+@arranged(bits=1)
+def every_operation(stage: Stage) -> None:
+    """Clients make each kind of request, and each that is refused, and nothing fails."""
+    low, high, merged, missing = (RangeId(TOPIC, Sequence(seq)) for seq in (1, 2, 3, 9))
+    other, group = TopicName("u"), Group("g")
+    records = (Record(None, b"\xff\x00"), Record(None, "é".encode() * 100))
+    before_zero = Cursor(0, Offset(-1))
+    wrong: tuple[m.Operation, ...] = (
+        m.Produce(TOPIC, ()),
+        m.Produce(TOPIC, (*records, Record(b"k", b"a"))),
+        m.Consume(ROOT, before_zero, 1),
+        m.Commit(group, ROOT, before_zero),
+        m.AddVnode(VnodeId("v9")),
+        CreateTopic(TopicName(""), 1),
+        CreateTopic(other, 0),
+        CreateTopic(other, 33),
+        CreateTopic(TOPIC, 1),
+        BindTopicPolicy(TOPIC, PolicyName("")),
+        *(m.Produce(other, records), m.Describe(other), SealTopic(other), DeleteTopic(other)),
+        BindTopicPolicy(other, None),
+        *(m.Consume(missing, START, 1), m.Roll(missing), SplitRange(missing)),
+        *(m.Commit(group, missing, Cursor(0, Offset(0))), m.GetCommitted(group, missing)),
+        *(MergeRanges(missing, ROOT), MergeRanges(ROOT, missing), MergeRanges(ROOT, ROOT)),
+    )
+    life: tuple[m.Operation, ...] = (
+        *(m.Produce(TOPIC, records), m.Roll(ROOT), BIND, ADD_VNODE),
+        *(arrangements.commit(1), m.GetCommitted(group, ROOT)),
+        *(SplitRange(ROOT), SplitRange(ROOT), SplitRange(low), batch("a")),
+        *(m.Consume(low, START, 10), m.Consume(high, START, 10)),
+        *(MergeRanges(high, low), MergeRanges(low, high), m.Consume(merged, START, 10)),
+        *(SealTopic(TOPIC), SealTopic(TOPIC), batch("b"), m.Describe(TOPIC)),
+        *(DeleteTopic(TOPIC), CreateTopic(TOPIC, 32), m.GetCommitted(group, ROOT)),
+    )
+    for operation in (*wrong, *life):
+        stage.ask(operation)
+
+
 @arranged()
 def stores_tick(stage: Stage) -> None:
     """The timers of the stores fire while a batch waits for its followers."""
     stage.begin(batch("a"), lose=kind("Replicate"))
     stage.tick(*stage.network.layout.brokers)
+
+
+@arranged()
+def write_back_after_damage(stage: Stage) -> None:
+    """A follower answers a fence, finds its copy damaged, and then gets the tail of the head."""
+    stage.begin(batch("a"), lose=kind("Replicate"))
+    _, follower, last = stage.brokers()
+    stage.begin(m.Roll(ROOT), "f2", lose=kind("Fence", to=last), hold=kind("Tail"))
+    stage.do(DamageCopy(follower, FIRST))
+    stage.release()
+
+
+@arranged(brokers=5, replicas=5)
+def write_back_after_healing(stage: Stage) -> None:
+    """The tail of a head reaches a copy that healing has made again, up to a lower seal."""
+    primary, follower, *others = arrangements.first_replicas(stage)
+    stage.begin(batch("a"), lose=either(*(kind("Replicate", to=each) for each in others)))
+    stage.begin(batch("b"), lose=kind("Replicate"))
+    stage.begin(m.Roll(ROOT), "f2", hold=kind("Tail"), lose=kind("Fence", to=others[0]))
+    stage.roll("f2", lose=either(kind("Fence", to=primary), kind("Fence", to=follower)))
+    stage.do(DamageCopy(follower, FIRST))
+    stage.coordinate(2)
+    stage.release()
+
+
+@arranged()
+def healing_after_damage(stage: Stage) -> None:
+    """A short copy is damaged while the records that it lacked are on their way."""
+    stage.produce("a")
+    short = stage.brokers()[-1]
+    stage.produce("b", lose=kind("Replicate", to=short))
+    stage.roll(lose=kind("Fence", to=short))
+    stage.coordinate(2, hold=kind("Tail"))
+    stage.do(DamageCopy(short, FIRST))
+    stage.release()
+
+
+@arranged(brokers=4)
+def late_orders_of_earlier_moves(stage: Stage) -> None:
+    """A copy moves away and back, twice. Then all tails, moves and removals arrive again."""
+    stage.produce("a")
+    stage.roll()
+    late = either(kind("SendTail"), kind("Tail"), kind("MoveReplica"), kind("Remove"))
+    for _ in range(4):
+        stage.coordinate(6, suspects=stage.brokers()[-1:], repeat=late)
+    stage.release(kind("Tail"))
+    stage.release()
+
+
+@arranged()
+def late_report_of_a_disk(stage: Stage) -> None:
+    """A broker loses two disks, and the report of the first loss arrives again."""
+    broker = stage.network.layout.brokers[0]
+    for _ in range(2):
+        stage.do(LoseDisk(broker))
+        stage.tick("v1", repeat=kind("Formatted"))
+    stage.release(lambda each: each.number == 1)
+    stage.produce("a")
+
+
+@arranged(segment_max_bytes=Span(0, batch("a").records).size)
+def exactly_full_segment(stage: Stage) -> None:
+    """A batch arrives for a segment that has exactly the limit of its size."""
+    stage.produce("a")
+    stage.produce("b")
+
+
+@arranged()
+def tail_from_a_damaged_copy(stage: Stage) -> None:
+    """The longer copy of a head is damaged before it is asked for its tail."""
+    stage.begin(batch("a"), lose=kind("Replicate"))
+    primary, _, last = stage.brokers()
+    stage.begin(m.Roll(ROOT), "f2", lose=kind("Fence", to=last), hold=kind("SendTail"))
+    stage.do(DamageCopy(primary, FIRST))
+    stage.release()
+
+
+@arranged(brokers=4)
+def orders_for_a_blank_disk(stage: Stage) -> None:
+    """A broker loses its disk, and then gets the orders to send its copy and to remove it."""
+    stage.produce("a")
+    stage.roll()
+    moved = stage.brokers()[-1]
+    stage.coordinate(6, suspects=[moved], hold=either(kind("Remove"), kind("SendTail", to=moved)))
+    stage.do(LoseDisk(moved))
+    stage.release()
+
+
+@arranged(brokers=4)
+def move_of_an_expired_segment(stage: Stage) -> None:
+    """A move arrives after the topic is deleted and its segment has expired."""
+    stage.produce("a")
+    stage.roll()
+    stage.coordinate(4, suspects=stage.brokers()[-1:], hold=kind("MoveReplica"))
+    stage.ask(DeleteTopic(TOPIC))
+    stage.coordinate(2)
+    stage.release()
+
+
+@arranged()
+def repeated_refused_commit(stage: Stage) -> None:
+    """A commit is refused, and arrives again when its range exists."""
+    early = m.Commit(Group("g"), arrangements.CHILD, Cursor(0, Offset(1)))
+    stage.ask(early, repeat=kind("Forward"))
+    stage.ask(SplitRange(ROOT))
+    stage.release()
 
 
 @arranged(brokers=4)
@@ -60,11 +225,9 @@ RACES: Mapping[str, Arrangement] = {
     for each in (
         arrangements.plain_requests,
         arrangements.plain_commands,
+        every_operation,
         *vars(arrangements).values(),
-        stores_tick,
-        restart_with_all_kinds_of_copies,
-        restart_during_a_handover,
-        restart_after_a_handover,
+        *globals().values(),
     )
     if isinstance(each, Arrangement)
 }

@@ -12,6 +12,7 @@ from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, 
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.shadows import StoreShadow, VnodeShadow
+from malachi_model.checker.model.cases.target_cases import why_impossible
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.codecs import Step
@@ -48,6 +49,8 @@ class Cast:
         self.programs = programs
         self.kills = kills
         """Whether a crash ends the node's process. If not, `Init` alone makes it forget."""
+        self.steps = 0
+        """How many steps the program's nodes have taken since the cluster was formed."""
         self.first = {
             name: node
             for name, node in first_nodes(layout).items()
@@ -71,6 +74,7 @@ class Cast:
 
     def step(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
         """Let one of the program's nodes take a step."""
+        self.steps += 1
         if isinstance(event, Start):
             is_blank = isinstance(node, Store) and node.disk.id == BLANK
             self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=self.kills)
@@ -132,9 +136,10 @@ class Trial:
             yield
         except ClauseError as error:
             actions = [each.action for each in player.played]
-            # The action that raised is not among the played ones.
-            run = Run(player, (*actions, *filter(None, [player.current])))
-            self._fail(run, error.clauses, str(error), error.details)
+            if player.current is not None:
+                # The action that raised is not among the played ones.
+                actions.append(player.current)
+            self._fail(Run(player, tuple(actions)), error.clauses, str(error), error.details)
         except BreachError:
             name, harm = player.breaches[0]
             # A breach of service needs its phase whole: without some deliveries, any role fails.
@@ -180,6 +185,7 @@ def play_random(seed: int, programs: Programs) -> Trial:
 
 def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Trial:
     """Play those steps of a case that can happen: a corrected program may send other messages."""
+    # A case does not say whether its crashes ended the process, and either way can show a fault.
     for kills in (False, True):
         trial = Trial(programs, layout, kills=kills)
         player = Player(layout, trial.roles)
@@ -187,11 +193,12 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
         with trial.judging(player, taken.copy):
             trial.cast.form()
             for step in steps:
+                if why_impossible(player, step) is not None:
+                    continue
+                taken.append(step)
                 if isinstance(step, Serve):
-                    taken.append(step)
                     Service(player, step).play()
-                elif player.network.is_possible(step):
-                    taken.append(step)
+                else:
                     player.do(step)
         if trial.failure is not None:
             return trial

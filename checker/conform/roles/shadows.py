@@ -25,6 +25,7 @@ from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId, Segment, Span, Topic
 from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.commands import SealTopic
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
@@ -260,6 +261,11 @@ class VnodeShadow(Shadow[Vnode]):
         """Ask for all topics, and for the positions if the event may have touched them."""
         if isinstance(event, Tick):
             return
+        for name in sorted(node.entries):
+            topic = node.entries[name].topic
+            if isinstance(cause_of(event), m.Operate) and topic.retired_head() is not None:
+                # TGT-30 puts this command off. The reference's frontends never send such a one.
+                yield m.Operate(RequestId(PROBE, 0), SealTopic(name), topic.version)
         yield m.ListTopics(frozenset())
         if isinstance(cause_of(event), Start | m.Handover | m.Forward):
             for name in sorted(node.entries):

@@ -1,0 +1,154 @@
+"""`conform run`, `serve` and `init` with `--role`, and the lines that they exchange."""
+
+import io
+import json
+import re
+import shlex
+import sys
+from pathlib import Path
+
+import jsonschema_rs
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
+from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.roles.runs import RANDOM_RUNS
+from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
+from malachi_model.checker.conform.roles.skeleton import role_skeleton
+from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
+from malachi_model.checker.support.exits import Exit
+from tests.support.roles import PLAYS, ROLES, programs_of
+
+PAGE = (Path(__file__).parents[3] / "docs/reference/roles.md").read_text("utf-8")
+STORE = ["conform", "run", "--role", "store"]
+SERVE = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--role"]
+
+
+def validator_of(name):
+    schema = role_schema()
+    return jsonschema_rs.validator_for({"$defs": schema["$defs"], "$ref": f"#/$defs/{name}"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ROLES)
+def test_the_lines_of_a_run_fit_the_schema(role, tmp_path):
+    validators = {">": validator_of("Input"), "<": validator_of("Output")}
+    programs = programs_of(role, tmp_path)
+
+    PLAYS["restart-with-all-kinds-of-copies"](programs)
+
+    assert programs.lines
+    for who, line in programs.lines:
+        validators[who].validate(line)
+        assert not validators["<" if who == ">" else ">"].is_valid(line)
+
+
+def test_the_manual_has_valid_lines_and_the_number_of_runs():
+    event, answer = map(json.loads, re.findall(r"```json\n(.*)\n", PAGE))
+
+    assert read_event(event)[0] == "b1"
+    validator_of("Input").validate(event)
+    validator_of("Output").validate(answer)
+    assert f"{len(RACES)} arranged races and {RANDOM_RUNS} random runs" in PAGE
+
+
+def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path):
+    programs = programs_of("coordinator", tmp_path)
+    PLAYS["lost-view"](programs)
+    lines = [(who, it) for who, it in programs.lines if "c1" in (it["src"], it["dest"])]
+    asked, answered = ([to_json_line(it) for who, it in lines if who == side] for side in "><")
+    out = io.BytesIO()
+
+    with pytest.raises(MalformedError, match=f"line {len(asked) + 1}: "):
+        serve_role(RoleServer("coordinator"), [*asked, b"{}\n"], out)
+
+    assert out.getvalue() == b"".join(answered)
+
+
+@pytest.mark.slow
+def test_a_failure_of_a_process_is_saved_and_played_again(tmp_path, capsys):
+    program = [*SERVE, "frontend", "--wrong", "T22"]
+    selected = ["--only", "repeated-request-after-a-restart", "--no-shrink"]
+    files = ["--save", str(tmp_path), "--junit", str(tmp_path / "junit.xml")]
+
+    code = run(["conform", "run", "--role", "frontend", *selected, *files, "--", *program])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert "f1 restarts" in said
+    assert "This breaks" in (tmp_path / "junit.xml").read_text("utf-8")
+    again = shlex.split(re.search("again: malachi-model (.*)", said)[1])
+    assert run(again) == Exit.BROKEN
+    assert run([*again[: again.index("--")], "--reference"]) == Exit.OK
+
+
+ANSWER = "print(json.dumps({'src': 'b1', 'dest': 'harness', 'body': %s}), flush=True); input()"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("code", "words"),
+    [
+        ("time.sleep(60)", "error/timeout"),
+        ("sys.exit(3)", "ended with exit code 3"),
+        ("print('hello', flush=True); input()", "write logs to standard error"),
+        (ANSWER % {"type": "Done", "in_reply_to": 9, "sends": []}, "in_reply_to of body must be 1"),
+        (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [5]}, "sends[0]"),
+    ],
+    ids=["hangs", "dies", "logs", "wrong-id", "nonsense"],
+)
+def test_a_program_that_misbehaves_gets_one_line(code, words, capsys):
+    program = [sys.executable, "-S", "-c", f"import json, sys, time; input(); {code}"]
+    patience = ["--start-ms", "300"] if "sleep" in code else []
+
+    assert run([*STORE, *patience, "--", *program]) == Exit.BROKEN
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert words in line
+    assert "at Init, the store b1" in line
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "words"),
+    [
+        (STORE, Exit.USAGE, "PROGRAM"),
+        ([*STORE, "--", "no-such-program"], Exit.USAGE, "cannot be started"),
+        ([*STORE, "--reference", "--level", "L1"], Exit.USAGE, "--level does not apply"),
+        ([*STORE, "--reference", "--only", "nothing"], Exit.NOTHING, "--only nothing"),
+        ([*STORE, "--reference", "--scenarios", __file__], Exit.USAGE, "test_role_commands"),
+        (["conform", "serve", "--role", "store", "--wrong", "T41"], Exit.USAGE, "T41"),
+        (["conform", "init", "--role", "store", "--lang", "go"], Exit.USAGE, "Python"),
+        (["conform", "init"], Exit.USAGE, "--role"),
+    ],
+)
+def test_a_wrong_command_is_refused_in_one_line(arguments, code, words, capsys):
+    assert run(arguments) == code
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert words in line
+
+
+def test_a_case_that_asks_the_program_nothing_is_no_pass(tmp_path, capsys):
+    case = tmp_path / "idle.toml"
+    case.write_text(
+        'format = "malachi-case/1"\nname = "idle"\n'
+        '[target.settings]\nfirst_disks = [{broker = "b1", id = 0}]\nreplicas = 1\n'
+        '[[steps]]\ntype = "Deliver"\nid = "f1 -> b1: Append #1"\n'
+    )
+
+    assert run([*STORE, "--reference", "--scenarios", str(case)]) == Exit.UNDETERMINED
+    assert "1 of its 1 steps could not happen" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ROLES)
+def test_a_skeleton_speaks_the_protocol_and_fails_by_a_rule(role, tmp_path, capsys):
+    assert run(["conform", "init", "--role", role, str(tmp_path)]) == Exit.OK
+    file = tmp_path / f"{role}.py"
+    assert file.read_text("utf-8") == role_skeleton(role)
+    options = ["--role", role, "--only", "idle-head", "--no-shrink"]
+
+    assert run(["conform", "run", *options, "--", sys.executable, "-S", str(file)]) == Exit.BROKEN
+
+    assert "This breaks" in capsys.readouterr().out

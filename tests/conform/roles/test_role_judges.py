@@ -1,0 +1,257 @@
+"""A wrong role fails the default test, and a role that only chooses otherwise passes."""
+
+from dataclasses import replace
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.conform.roles import runs
+from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.roles.serving import RoleServer
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.seeding import with_segments
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.reference.target import coordinator, frontend, store, topics, vnode
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Delivery, Tick
+from malachi_model.reference.target.placement import choose_brokers
+from malachi_model.spec.commands import SealTopic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Created
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId
+from tests.support.roles import PLAYS, ROLES, first_failure, programs_of
+
+NOWHERE = RangeId("x", 9)
+UNFOUNDED = (
+    Placement(NOWHERE, 5, 2),
+    Page((), Cursor(7, -1)),
+    Created((NOWHERE,)),
+    m.Committed(Cursor(7, 7)),
+    m.Ranges(()),
+)
+FEW = ("plain-requests", "two-seals", "stores-tick", "restart-during-a-handover", "random-1")
+
+
+@pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda defect: defect.name)
+def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):
+    programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))
+    (name,) = (name for name, race in RACES.items() if race is defect.shown_in)
+
+    assert first_failure(programs, [name]) is not None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("role", ROLES)
+def test_the_reference_passes_and_reaches_every_race(role, tmp_path):
+    programs = programs_of(role, tmp_path)
+
+    trials = {name: play(programs) for name, play in PLAYS.items()}
+
+    assert [name for name, trial in trials.items() if trial.failure or trial.remark] == []
+
+
+# Correct roles that make other choices.
+
+
+def backwards(role):
+    def step(node, event):
+        after, sends = getattr(Roles(), role)(node, event)
+        return after, sends[::-1] * 2
+
+    return step
+
+
+def eager_store(node, event):
+    """Serves one record at a time, and replicates its whole copy with each `Replicate`."""
+    if isinstance(event, Delivery) and isinstance(event.message, m.Read):
+        event = replace(event, message=replace(event.message, max_records=1))
+    after, sends = store.step(node, event)
+
+    def whole(message):
+        if isinstance(message, m.Replicate):
+            return replace(message, span=after.copies[message.segment.id].span)
+        return message
+
+    return after, tuple(m.Send(to, whole(message)) for to, message in sends)
+
+
+def with_new_heads(change):
+    """Return a vnode that lists other brokers for each new head."""
+
+    def step(node, event):
+        after, sends = vnode.step(node, event)
+        asked = getattr(event, "message", None)
+        if not isinstance(asked, m.OpenSegment) or after.entries is node.entries:
+            return after, sends
+        entry, before = after.entries[asked.topic], node.entries[asked.topic].topic
+
+        def placed(segment):
+            if before.segment(segment.id) is not None:
+                return segment
+            policy = node.settings.policy_of(before)
+            brokers = change(node.settings, policy, segment.id, asked.suspects)
+            if not isinstance(brokers, tuple):
+                return segment
+            return replace(segment, replicas=tuple(node.disks[each] for each in brokers))
+
+        topic = with_segments(entry.topic, placed)
+        entries = after.entries.set(asked.topic, replace(entry, topic=topic))
+        return replace(after, entries=entries), (
+            m.Send(event.sender, m.View(asked.request, topic)),
+        )
+
+    return step
+
+
+@with_new_heads
+def otherwise_ranking_vnode(settings, policy, segment_id, suspects):
+    return choose_brokers(settings, policy, segment_id._replace(seq=segment_id.seq + 7), suspects)
+
+
+def eager_vnode(node, event):
+    """Repeats what a tick sends with each answer to a frontend."""
+    after, sends = vnode.step(node, event)
+    if any(isinstance(message, m.Decided | m.Moved) for _, message in sends):
+        sends += vnode.step(after, Tick(0))[1]
+    return after, sends
+
+
+def forgetful_frontend(node, event):
+    """Keeps no view for later produces, and so asks the vnode more often."""
+    after, sends = frontend.step(node, event)
+    return replace(after, views=Map()), sends
+
+
+def eager_coordinator(node, event):
+    """Repeats its fences with each inventory."""
+    after, sends = coordinator.step(node, event)
+    if isinstance(getattr(event, "message", None), m.Inventory):
+        heads = [each.segment for each in after.closings.values()]
+        sends += tuple(m.Send(disk.broker, m.Fence(it)) for it in heads for disk in it.replicas)
+    return after, sends
+
+
+CORRECT = {
+    **{f"backwards-{role}": (role, backwards(role)) for role in ROLES},
+    "eager-store": ("store", eager_store),
+    "eager-vnode": ("vnode", eager_vnode),
+    "ranking-vnode": ("vnode", otherwise_ranking_vnode),
+    "forgetful-frontend": ("frontend", forgetful_frontend),
+    "eager-coordinator": ("coordinator", eager_coordinator),
+}
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(FEW, id="few", marks=pytest.mark.slow),
+        pytest.param([*RACES, *list(PLAYS)[-10:]], id="many", marks=pytest.mark.long),
+    ],
+)
+@pytest.mark.parametrize("variant", CORRECT)
+def test_a_role_that_makes_other_free_choices_passes(variant, names, tmp_path):
+    role, step = CORRECT[variant]
+
+    failure = first_failure(programs_of(role, tmp_path, step), names)
+
+    assert failure is None, "\n".join(failure.lines())
+
+
+# Mistakes that the seeded defects do not have.
+
+
+def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path):
+    step = with_new_heads(lambda *_: ("b1", "b2", "b3"))
+
+    failure = first_failure(programs_of("vnode", tmp_path, step), ["suspected-broker"])
+
+    assert failure.rule == "TGT-23"
+    assert "is not suspected" in failure.harm
+
+
+def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_path):
+    def hasty(node, event):
+        asked = getattr(event, "message", None)
+        if isinstance(asked, m.Operate) and isinstance(asked.command, SealTopic):
+            entry = node.entries[asked.command.topic]
+            if asked.request.client not in entry.decided and entry.topic.retired_head():
+                topic, _ = topics.apply(entry.topic, asked.command)
+                entries = node.entries.set(topic.name, replace(entry, topic=topic))
+                view = m.Send(event.sender, m.View(asked.request, topic))
+                return replace(node, entries=entries), (view,)
+        return vnode.step(node, event)
+
+    failure = first_failure(programs_of("vnode", tmp_path, hasty), ["unfinished-split"])
+
+    assert failure.rule == "TGT-28 to TGT-31"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("role", "field"),
+    [("store", "copies"), *(("vnode", it) for it in ("ring", "disks", "entries", "handovers"))],
+)
+def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
+    class Forgetting(RoleServer):
+        def _load(self, name, init):
+            super()._load(name, init)
+            saved = self._node
+            super()._load(name, replace(init, folder=str(tmp_path / "empty")))
+            new = getattr(self._node, field)
+            super()._load(name, init)
+            self._node = replace(saved, **{field: new})
+
+    programs = programs_of(role, tmp_path, server=Forgetting)
+
+    assert first_failure(programs, ["plain-requests"]) is None
+    assert first_failure(programs, [it for it in RACES if it.startswith("restart-")]) is not None
+
+
+def test_a_message_that_the_reference_could_not_take_is_blamed_on_the_program(tmp_path):
+    def misdirecting(node, event):
+        after, sends = frontend.step(node, event)
+        return after, tuple(m.Send("b1", message) for _, message in sends)
+
+    failure = first_failure(programs_of("frontend", tmp_path, misdirecting), ["plain-requests"])
+
+    assert "is not for b1" in failure.harm
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("result", UNFOUNDED, ids=lambda result: type(result).__name__)
+def test_an_invented_answer_of_any_kind_is_a_failure_and_no_error(result, tmp_path):
+    for operation in get_args(m.Operation):
+
+        def inventing(node, event, operation=operation):
+            asked = getattr(event, "message", None)
+            if isinstance(asked, m.Request) and isinstance(asked.operation, operation):
+                return node, (m.Send(event.sender, m.Response(asked.request, result)),)
+            return frontend.step(node, event)
+
+        programs = programs_of("frontend", tmp_path, inventing)
+
+        assert first_failure(programs, ["every-operation"]) is not None, operation
+
+
+@pytest.mark.parametrize("role", ["frontend", "coordinator"])
+def test_a_silent_role_breaks_a_promise_of_service(role, tmp_path):
+    programs = programs_of(role, tmp_path, lambda node, _: (node, ()))
+
+    failure = first_failure(programs, ["idle-head"])
+
+    assert failure.rule.split()[0] in runs.SERVICE
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["T09", "T34", "T63"])
+def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name, tmp_path):
+    defect = target_defect_named(name)
+    programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))
+    failure = runs.play_race(defect.shown_in, programs).failure
+
+    shrunk = runs.shrink(failure, programs)
+
+    saved = (defect.shown_in.layout, shrunk.run.script)
+    assert len(shrunk.run.script) < len(failure.run.script)
+    assert runs.play_saved(*saved, programs).failure.rule == failure.rule
+    assert runs.play_saved(*saved, programs_of(defect.role, tmp_path)).failure is None
