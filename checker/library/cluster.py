@@ -101,7 +101,6 @@ class Cluster:
         each step is judged, which is slow for long logs, and a breach raises AssertionError.
         """
         names = [Broker(name) for name in _names("b", "brokers", brokers)]
-        racks = arguments.many("racks", racks)
         if racks and len(racks) != len(names):
             raise ValueError(f"racks has {len(racks)} entries, and there are {len(names)} brokers")
         first_ring = [VnodeId(name) for name in _names("v", "vnodes", vnodes)]
