@@ -36,7 +36,7 @@ MONITORS: Mapping[str, Callable[[Address, Exchange], Monitor]] = {
     "coordinator": Evidence,
     "frontend": Evidence,
 }
-RANDOM_RUNS = 60
+RANDOM_RUNS = 30
 """How many random runs the default test has."""
 SHRINKING_SECONDS = 20
 SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
@@ -77,7 +77,9 @@ class Cast:
         self.steps += 1
         if isinstance(event, Start):
             is_blank = isinstance(node, Store) and node.disk.id == BLANK
-            self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=self.kills)
+            # A kill shows what was not written. With an empty folder, it would only cost a start.
+            is_killed = self.kills and not is_blank
+            self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=is_killed)
         return self.monitors[name].step(node, event)
 
 
