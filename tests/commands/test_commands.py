@@ -324,6 +324,7 @@ def test_a_defect_that_no_law_notices_fails(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(defects_command, "DEFECTS", (unnoticed(),))
+    monkeypatch.setattr(defects_command, "TARGET_DEFECTS", ())
 
     code = run(["defects"])
 
