@@ -46,6 +46,7 @@ class Drawer:
         self.was_due = False
         """Whether service was due in the last phase."""
         self._step = 0
+        self._kinds_sent: set[str] = set()
         self._clients = list(CLIENTS)
         self._client_numbers = itertools.count(len(CLIENTS) + 1)
         self._arrivals: list[tuple[float, MessageId]] = []
@@ -104,8 +105,21 @@ class Drawer:
 
     def _do(self, action: Action) -> None:
         self.script.append(action)
-        for message_id, _ in self.player.do(action).sent:
-            self._schedule(message_id, 0.4 if message_id.kind in self.mix.slow else self.mix.delay)
+        played, mix = self.player.do(action), self.mix
+        sent = [message_id for message_id, _ in played.sent]
+        # The first message of a kind gets more than its share of trouble. Otherwise the rare kinds,
+        # such as those of a handover, would nearly always arrive at once.
+        first = {each.kind for each in sent if each.kind in mix.focus.messages} - self._kinds_sent
+        self._kinds_sent |= first
+        if first and played.node is not None and "crash" in mix.faults and self.dice.chance(0.1):
+            # The node has written its durable state, and crashes before its messages leave.
+            for message_id in sent:
+                self._do(Drop(message_id))
+            self._crash([played.node])
+            return
+        for message_id in sent:
+            lateness = 0.2 if message_id.kind in first else mix.delay
+            self._schedule(message_id, 0.4 if message_id.kind in mix.slow else lateness)
 
     def _schedule(self, message_id: MessageId, lateness: float) -> None:
         """Let a message arrive soon, or with the probability `lateness` up to much later."""

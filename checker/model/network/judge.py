@@ -11,6 +11,7 @@ from malachi_model.checker.model.network.message_judge import (
     RunHistory,
     each_message_keeps_its_guarantee,
 )
+from malachi_model.checker.model.network.store_steps import a_store_takes_nothing_back
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import (
     Breach,
@@ -82,6 +83,9 @@ class Judge:
             harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
             name = each_message_keeps_its_guarantee.__name__
             breaches += [Breach(name, harm) for harm in harms if harm is not None][:1]
+            after = self.network.nodes[played.node]
+            if isinstance(after, Store) and (harm := a_store_takes_nothing_back(played, after)):
+                breaches.append(Breach(a_store_takes_nothing_back.__name__, harm))
         return breaches
 
     def _node_changed(self, played: Played, name: Address) -> Iterable[Breach]:

@@ -11,6 +11,7 @@ from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.store_steps import has_bad_step
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.values import replace
 
@@ -57,11 +58,12 @@ def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     with playing(drawer.player, f"the random run of seed {seed}"):
         drawer.play()
     run = Run(drawer.player, tuple(drawer.script), drawer.was_due)
-    return with_messages_judged(run) if seed % MESSAGES_EVERY == 0 else run
+    is_suspect = has_bad_step(run.player.played, run.player.network.nodes)
+    return with_messages_judged(run) if is_suspect or seed % MESSAGES_EVERY == 0 else run
 
 
 def with_messages_judged(run: Run) -> Run:
-    """Return a run up to its first message that breaks a guarantee, or else as it is.
+    """Return a run up to its first false message or bad step of a store, or else as it is.
 
     A run that has broken another invariant stays as it is, because that one names the harm.
     """

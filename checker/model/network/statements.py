@@ -7,6 +7,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.store_steps import a_store_takes_nothing_back
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
@@ -29,10 +30,9 @@ def statement_in(function: Callable[..., object]) -> Statement:
 
 
 def invariant_named(name: str) -> Callable[..., str | None]:
-    """Return any invariant that a run can break, also the one that only some runs check."""
-    if name == each_message_keeps_its_guarantee.__name__:
-        return each_message_keeps_its_guarantee
-    return INVARIANTS[name]
+    """Return any invariant that a run can break, also those that no search checks."""
+    of_steps = (each_message_keeps_its_guarantee, a_store_takes_nothing_back)
+    return {**INVARIANTS, **{each.__name__: each for each in of_steps}}[name]
 
 
 def statement_of(invariant: str) -> Statement:

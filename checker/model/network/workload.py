@@ -53,7 +53,7 @@ KINDS: Mapping[str, int] = {
     "bind": 1,
     "commit": 3,
     "describe": 1,
-    "vnode": 1,
+    "vnode": 2,
     "wrong": 1,
 }
 """The kinds of requests that a run may have beside produces, each with its weight."""
@@ -114,7 +114,9 @@ class Workload:
             case "describe":
                 return Describe(name)
             case "vnode":
-                return AddVnode(dice.choice(sorted(self.truth.settings.tokens)))
+                vnodes = sorted(self.truth.settings.tokens)
+                waiting = [each for each in vnodes if each not in self.truth.joined]
+                return AddVnode(dice.choice(waiting if waiting and self._chance(0.8) else vnodes))
             case _:
                 return self._wrong(name)
 
