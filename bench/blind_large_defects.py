@@ -3,7 +3,7 @@
     python -m bench.blind_large_defects [NAME...]
 
 Each defect of `blind_large_defects.toml` is made as an edit of a copy of the source. The
-obligations of the edited role are tried first, and all others only if those are proved.
+obligations of the edited role are tried first, and all others only if none of those is refuted.
 """
 
 import sys
@@ -29,9 +29,9 @@ VERDICTS = {0: "PASSED", 1: "refuted", 3: "unknown"}
 def verdict_of(copy: Checkout, module: str) -> str:
     """Return what the proof says of an edited copy."""
     command = ("prove", "--protocol", "target", "--jobs", "1")
-    code = copy.run(*command, ROLES[module]).returncode if module in ROLES else 0
-    if code == 0:
-        code = copy.run(*command).returncode
+    if module in ROLES and copy.run(*command, ROLES[module]).returncode == 1:
+        return VERDICTS[1]
+    code = copy.run(*command).returncode
     return VERDICTS.get(code, f"exit code {code}")
 
 
