@@ -9,6 +9,7 @@ import inspect
 import re
 import sys
 from collections.abc import Iterator
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -18,6 +19,7 @@ INTRODUCTION = (
     "# Python API\n\n"
     "These are the names of `malachi_model`, from their docstrings. "
     "[The guide](../guides/python.md) has examples. "
+    "[The last table](#other-types) says where to find the types that have no section. "
     "Wrong arguments raise `TypeError` or `ValueError`, and change nothing.\n"
 )
 RETURNED = {
@@ -27,9 +29,13 @@ RETURNED = {
     "Placement": "spec.vocabulary",
     "Page": "spec.vocabulary",
     "Roll": "spec.vocabulary",
+    "Dispatch": "spec.vocabulary",
+    "SegmentId": "spec.vocabulary",
     "Segment of the documented protocol": "spec.vocabulary",
     "Segment of the target": "reference.target.values",
+    "Disk": "reference.target.values",
     "Copy": "reference.target.store",
+    "Lead": "reference.target.store",
     "Span": "reference.target.values",
     "Truth": "checker.model.network.truth",
     "Call": "checker.model.network.truth",
@@ -61,18 +67,77 @@ def page() -> str:
             f"In `malachi_model.{home}`.\n",
             *_entry(_definition(name, home)),
         ]
+    lines += ["## Other types\n", *_other_types()]
     return "\n".join(lines).rstrip() + "\n"
 
 
-def _definition(name: str, home: str) -> ast.ClassDef | ast.FunctionDef:
+@cache
+def _module(home: str) -> list[ast.stmt]:
     spec = find_spec(f"malachi_model.{home}")
     assert spec is not None
     body = ast.parse(Path(str(spec.origin)).read_text("utf-8")).body
+    # A type may be defined under `if TYPE_CHECKING`.
+    return [it for each in body for it in (each.body if isinstance(each, ast.If) else [each])]
+
+
+def _definition(name: str, home: str) -> ast.ClassDef | ast.FunctionDef:
     return next(
         each
-        for each in body
+        for each in _module(home)
         if isinstance(each, ast.ClassDef | ast.FunctionDef) and each.name == name
     )
+
+
+def _other_types() -> Iterator[str]:
+    """Yield a table of the project's types that a signature names, and that have no section."""
+    shown = {
+        *malachi_model._HOMES.items(),  # noqa: SLF001 - the list of this package
+        *((title.partition(" ")[0], home) for title, home in RETURNED.items()),
+    }
+    rows = {}
+    for name, home in shown:
+        for used in _type_names(_definition(name, home)):
+            if found := _resolve(used, home):
+                rows[found[:2]] = found[2]
+    yield "| type | module, in `malachi_model` | what it is |"
+    yield "| --- | --- | --- |"
+    for name, home in sorted(rows.keys() - shown):
+        meaning = rows[name, home].replace("|", "\\|")
+        yield f"| `{name}` | `{home}` | {meaning} |"
+
+
+def _type_names(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
+    """Yield the names, such as `Offset` or `messages.Message`, in the annotations of an entry."""
+    members = [each for each, _ in _public(node)] if isinstance(node, ast.ClassDef) else [node]
+    for member in members:
+        if isinstance(member, ast.AnnAssign):
+            annotations: list[ast.expr | None] = [member.annotation]
+        else:
+            parameters = [each for each in ast.walk(member.args) if isinstance(each, ast.arg)]
+            annotations = [member.returns, *(each.annotation for each in parameters)]
+        for annotation in filter(None, annotations):
+            yield from re.findall(r"(?<![\w'])(?:\w+\.)?[A-Z]\w*", ast.unparse(annotation))
+
+
+def _resolve(used: str, home: str) -> tuple[str, str, str] | None:
+    """Return the name, the module and the meaning of a type; None if it is not the project's."""
+    first, _, rest = used.partition(".")
+    for statement in _module(home):
+        match statement:
+            case ast.ImportFrom(module=str(module), names=names) if module.startswith(
+                "malachi_model."
+            ) and first in (each.name for each in names):
+                source = module.removeprefix("malachi_model.")
+                return _resolve(rest, f"{source}.{first}") if rest else _resolve(used, source)
+            case ast.ClassDef(name=name) if name == used:
+                return used, home, _prose((ast.get_docstring(statement) or "").split("\n\n")[0])
+            case ast.Assign(targets=[ast.Name(id=name)], value=value) if name == used:
+                if isinstance(value, ast.Name) and (aliased := _resolve(value.id, home)):
+                    return used, home, aliased[2]
+                return used, home, f"`{ast.unparse(value)}`"
+            case _:
+                continue
+    return None
 
 
 def _entry(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
@@ -86,19 +151,28 @@ def _entry(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
 
 def _members(node: ast.ClassDef) -> Iterator[str]:
     """Yield a list item for each public attribute and method of a class."""
+    for member, said in _public(node):
+        if isinstance(member, ast.AnnAssign):
+            shown = _attribute(member)
+        else:
+            shown = _signature(member, node.name if member.name == "__init__" else member.name)
+        yield f"- `{shown}`: {_prose(said, ' ')}" if said else f"- `{shown}`"
+
+
+def _public(node: ast.ClassDef) -> Iterator[tuple[ast.FunctionDef | ast.AnnAssign, str | None]]:
+    """Yield the members of a class that the page shows, each with its docstring."""
     for member, following in zip(node.body, [*node.body[1:], None], strict=True):
         match member:
             case ast.FunctionDef(name=name) if name not in FOR_PROGRAMS.get(node.name, [name]):
                 continue
             case ast.FunctionDef(name="__init__") if node.name not in OPENED:
-                shown, said = _signature(member, node.name), ast.get_docstring(member)
+                yield member, ast.get_docstring(member)
             case ast.FunctionDef(name=name) if not name.startswith("_"):
-                shown, said = _signature(member, name), ast.get_docstring(member)
+                yield member, ast.get_docstring(member)
             case ast.AnnAssign(target=ast.Name(id=name)) if not name.startswith("_"):
-                shown, said = _attribute(member), _string_in(following)
+                yield member, _string_in(following)
             case _:
                 continue
-        yield f"- `{shown}`: {_prose(said, ' ')}" if said else f"- `{shown}`"
 
 
 def _attribute(node: ast.AnnAssign) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import fields
 from typing import Any, TypeVar, cast, get_args
 
+from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.reference.naming import is_topic_name
 from malachi_model.reference.target.messages import Commit, Operation
 from malachi_model.spec.commands import Command
@@ -39,6 +40,16 @@ def function(name: str, value: object) -> None:
     """Raise TypeError unless a value is None or can be called."""
     if value is not None and not callable(value):
         raise TypeError(f"{name} must be a function, not {type(value).__name__}")
+
+
+def roles(value: object) -> Roles:
+    """Return roles, or raise TypeError if one of them is no function."""
+    given = of_type("roles", value, Roles)
+    for name in (each.name for each in fields(Roles)):
+        step = getattr(given, name)
+        if not callable(step):
+            raise TypeError(f"the role {name} must be a function, not {type(step).__name__}")
+    return given
 
 
 def many(name: str, values: Iterable[Value]) -> tuple[Value, ...]:

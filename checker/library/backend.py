@@ -1,6 +1,6 @@
 """`Backend`: the control plane and the stores of one or more `Broker`s, in memory."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from malachi_model.checker.library import arguments
@@ -111,6 +111,15 @@ class Backend:
             return Offset(segment.start_offset + segment.length)
         log = self._world.logs.get(segment_id)
         return segment.start_offset if log is None else log.end
+
+    def _checkpoint(self) -> Callable[[], None]:
+        """Return a function that puts the control plane and the stores back as they are now."""
+        world = self._world
+
+        def restore() -> None:
+            self._world = world
+
+        return restore
 
     def _policy(self, name: PolicyName) -> TopicPolicy | None:
         return self._world.policies.get(name)

@@ -1,12 +1,14 @@
 """`Broker`: the functions of the source document as methods, on the documented rules."""
 
-from collections.abc import Iterable, Mapping
-from typing import Literal, Self, TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields, is_dataclass
+from typing import Literal, ParamSpec, Self, TypeVar
 
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.backend import Backend
 from malachi_model.checker.library.broker_repairs import repairs_for
 from malachi_model.checker.library.requests import RequestError
+from malachi_model.checker.library.result_types import fits, type_text, wrong_result
 from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.reference import frontend, placing
 from malachi_model.reference.controlplane import Metadata
@@ -16,6 +18,7 @@ from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import (
+    CommandReply,
     Created,
     Eof,
     Failed,
@@ -23,6 +26,7 @@ from malachi_model.spec.replies import (
     Planned,
     Produced,
     ReadFun,
+    ReadReply,
     Records,
     Refusal,
     ReplicateFun,
@@ -55,6 +59,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 Reply = TypeVar("Reply")
+Given = ParamSpec("Given")
 
 
 class Broker:
@@ -62,16 +67,14 @@ class Broker:
 
     Where the source returns a new broker, a method changes this one. It returns `x` for
     `{:ok, x}`, and None for `:ok`, `:none` and `:eof`. For `{:error, reason}` it raises
-    `RequestError`. A name has no question mark.
+    `RequestError`. A name has no question mark. `Broker.open` makes one.
+
+    If your `command_fun`, `replicate_fun` or `read_fun` returns a value of the wrong type, the call
+    raises TypeError, and puts the broker and its backend back as they were before it.
     """
 
-    def __init__(
-        self, front: Frontend, backend: Backend, command_fun: CommandFun, repairs: frozenset[str]
-    ) -> None:
-        self._front = front
-        self._backend = backend
-        self._command_fun = command_fun
-        self._rules = rules_with(repairs)
+    def __init__(self, *_values: object, **_named: object) -> None:
+        raise TypeError("call Broker.open() to make a broker, not Broker()")
 
     @classmethod
     def open(
@@ -91,6 +94,9 @@ class Broker:
         repairs: Iterable[str] | None = None,
     ) -> Self:
         """Open an empty broker, as after a restart.
+
+        As in the source, a replica set is capped at the number of brokers: a higher
+        `replication_factor` is no error, and gives fewer replicas.
 
         Without `backend`, it has stores of its own, and its view is the control plane. `dsrsm` is
         its first view, by default the backend's newest. `command_fun` takes the place of the
@@ -114,7 +120,21 @@ class Broker:
         applied = repairs_for(protocol, repairs, has_command_fun=command_fun is not None)
         newest = backend._admit(applied)  # noqa: SLF001 - only a broker may
         front = Frontend(front.options, newest if dsrsm is None else dsrsm)
-        return cls(front, backend, command_fun or backend.command, applied)
+        broker = cls.__new__(cls)
+        broker._begin(front, backend, command_fun, applied)  # noqa: SLF001 - it is this class's
+        return broker
+
+    def _begin(
+        self,
+        front: Frontend,
+        backend: Backend,
+        command_fun: CommandFun | None,
+        repairs: frozenset[str],
+    ) -> None:
+        self._front = front
+        self._backend = backend
+        self._own_command_fun = command_fun
+        self._rules = rules_with(repairs)
 
     def __repr__(self) -> str:
         repairs = f", repairs {' '.join(sorted(self.repairs))}" if self.repairs else ""
@@ -184,10 +204,13 @@ class Broker:
         If a batch fails, those of the ranges before it stay.
         """
         arguments.function("replicate_fun", replicate_fun)
+        send = self._checked(
+            "replicate_fun", replicate_fun or self._backend.replicate, ReplicateReply
+        )
         replies: list[ReplicateReply] = []
 
         def replicate(dispatch: Dispatch) -> ReplicateReply:
-            replies.append((replicate_fun or self._backend.replicate)(dispatch))
+            replies.append(send(dispatch))
             return replies[-1]
 
         self._front, reply = self._rules.produce(
@@ -475,7 +498,43 @@ class Broker:
 
     def _reader(self, read_fun: ReadFun | None) -> ReadFun:
         arguments.function("read_fun", read_fun)
-        return read_fun or self._backend.read
+        return self._checked("read_fun", read_fun or self._backend.read, ReadReply)
+
+    @property
+    def _command_fun(self) -> CommandFun:
+        function = self._own_command_fun or self._backend.command
+        return self._checked("command_fun", function, tuple[View, CommandReply])
+
+    def _checked(
+        self, name: str, function: Callable[Given, Reply], kind: object
+    ) -> Callable[Given, Reply]:
+        """Return a function for one call of the broker, which it undoes at a wrong result.
+
+        By then the call may have changed the backend, as a produce does that opens a segment.
+        """
+        restore = self._backend._checkpoint()  # noqa: SLF001 - only a broker may
+
+        def checked(*values: Given.args, **named: Given.kwargs) -> Reply:
+            result = function(*values, **named)
+            if (flaw := _flaw_in(result, kind)) is not None:
+                restore()
+                raise TypeError(f"{name} {flaw}; the replies are in malachi_model.spec.replies")
+            return result
+
+        return checked
+
+
+def _flaw_in(result: object, kind: object) -> str | None:
+    """Say what is wrong with a result, which is a reply or ends with one, or return None."""
+    if not fits(result, kind):
+        return wrong_result(result, kind)
+    reply = result[-1] if isinstance(result, tuple | list) else result
+    for each in fields(reply) if is_dataclass(reply) else ():
+        if not fits(getattr(reply, each.name), each.type):
+            return (
+                f"returns {type(reply).__name__}, whose {each.name} must be {type_text(each.type)}"
+            )
+    return None
 
 
 def _expect(call: str, reply: object, kind: type[Reply], *, is_partial: bool = False) -> Reply:

@@ -4,6 +4,7 @@ import warnings
 from collections.abc import Iterable
 
 from malachi_model.checker.library import arguments
+from malachi_model.checker.library.bug_names import repairs_of_bug
 from malachi_model.checker.model.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 
@@ -26,9 +27,7 @@ def repairs_for(
     ]
     reason = "what callers or coordinators decide" + ", or your command_fun" * has_command_fun
     if named is not None:
-        names = [
-            arguments.one_of("a repair", it, REPAIRS) for it in arguments.many("repairs", named)
-        ]
+        names = [_repair(each) for each in arguments.many("repairs", named)]
         for name in names:
             if name not in possible:
                 raise ValueError(f"a Broker cannot apply the repair {name}: it changes {reason}")
@@ -42,3 +41,11 @@ def repairs_for(
         stacklevel=3,
     )
     return frozenset(possible)
+
+
+def _repair(given: object) -> str:
+    name = arguments.of_type("a repair", given, str)
+    if name not in REPAIRS and (repairs := repairs_of_bug(name)) is not None:
+        advice = f"use repairs={list(repairs)}" if repairs else "the model has no repair for it"
+        raise ValueError(f"{name} is the name of a bug, not of a repair: {advice}")
+    return arguments.one_of("a repair", name, REPAIRS)

@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, fields, replace
-from functools import wraps
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from malachi_model.checker.library import arguments, own_invariants, replacing
+from malachi_model.checker.library.bug_names import repairs_of_bug
+from malachi_model.checker.library.own_functions import Watch
 from malachi_model.checker.library.own_invariants import Harm, Invariant
 from malachi_model.checker.model.calls.rules import Function
 from malachi_model.checker.model.network import scope_model
@@ -60,23 +61,31 @@ def check(
     `invariants` are checked beside the scope's own. Each returns None if it holds, and otherwise
     the harm in words. `rules` replaces functions by name: those of `reference.target`, as
     `store.committed_end`, or fields of `Rules`, as `fence`. `roles` replaces step functions of
-    the target.
+    the target. If a function of yours raises, or returns a value of the wrong type, `check` raises
+    `FunctionError`.
     """
     if max_states is not None:
         arguments.integer("max_states", max_states, 1)
     definition = _definition_of(scope)
-    watch = _Watch()
+    watch = Watch()
     own = [
-        own_invariants.as_harm(watch.add("an invariant", each))
+        own_invariants.as_harm(watch.add("an invariant", each, str | bool | None))
         for each in arguments.many("invariants", invariants)
     ]
-    replaced = {
-        arguments.of_type("a rule's name", name, str): watch.add(f"the rule {name}", each)
-        for name, each in arguments.pairs("rules", rules or {})
-    }
+    replaced = {}
+    for name, each in arguments.pairs("rules", rules or {}):
+        result_type = replacing.result_type_of(arguments.of_type("a rule's name", name, str))
+        replaced[name] = watch.add(f"the rule {name}", each, result_type)
     if roles is not None:
-        roles = watch.add_roles(arguments.of_type("roles", roles, Roles))
-    model = _model_of(definition, own, replaced, roles)
+        roles = watch.add_roles(arguments.roles(roles))
+    with watch.blaming():
+        model = _model_of(definition, own, replaced, roles)
+        return _search(definition, model, own, watch, max_states)
+
+
+def _search(
+    definition: Definition, model: Model, own: list[Harm], watch: Watch, max_states: int | None
+) -> CheckResult:
     names = [law.name for law in model.laws] + [law.name for law in model.step_laws]
     for each in own:
         if names.count(each.__name__) > 1:
@@ -98,40 +107,6 @@ def check(
     return CheckResult(verdict, report.states, None, (), "\n  ".join([heading, *notes]))
 
 
-class _Watch:
-    """Notes which of the user's functions a search calls. One that it skips is not checked."""
-
-    def __init__(self) -> None:
-        self._uncalled: dict[Function, str] = {}
-
-    def add(self, what: str, function: Function) -> Function:
-        """Return a function that does the same, and notes its first call."""
-        given: object = function
-        if not callable(given):
-            raise TypeError(f"{what} must be a function, not {type(given).__name__}")
-
-        @wraps(function)
-        def watched(*values: object, **named: object) -> object:
-            self._uncalled.pop(watched, None)
-            return function(*values, **named)
-
-        self._uncalled[watched] = f"{watched.__name__} ({what})"
-        return watched
-
-    def add_roles(self, roles: Roles) -> Roles:
-        """Return roles whose replaced step functions are watched."""
-        own = {
-            each.name: self.add(f"the role {each.name}", getattr(roles, each.name))
-            for each in fields(Roles)
-            if getattr(roles, each.name) is not each.default
-        }
-        return replace(roles, **own)
-
-    def never_called(self) -> list[str]:
-        """Return a line for each function that has not been called."""
-        return [f"this scope never calls {each}" for each in self._uncalled.values()]
-
-
 def _as_value_error(function: Callable[[], Any]) -> Any:  # noqa: ANN401 - what the function returns
     """Call a function. A mistake in a file of scopes is a wrong argument here."""
     try:
@@ -149,6 +124,11 @@ def _definition_of(given: str | os.PathLike[str]) -> Definition:
             raise ValueError(f"{name} has {len(found)} scopes: name one, as in {first!r}")
         return found[0]
     scope = scope_named(name)
+    if scope is None and repairs_of_bug(name) is not None:
+        raise ValueError(
+            f"{name} is the name of a bug, not of a scope: `malachi-model findings {name}` shows"
+            " its run, and `malachi-model scopes` lists the scopes"
+        )
     if scope is None:
         raise ValueError(no_such_scope(name))
     if scope.is_target:

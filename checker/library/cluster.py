@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, TypeVar, get_args
 
 from malachi_model.checker.library import arguments
@@ -25,6 +25,7 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Cursor,
     Group,
+    Offset,
     Page,
     Placement,
     PolicyName,
@@ -129,14 +130,17 @@ class Cluster:
         )
         self._driver = Driver(
             self._layout,
-            Roles() if roles is None else arguments.of_type("roles", roles, Roles),
+            Roles() if roles is None else arguments.roles(roles),
             arguments.integer("seed", seed),
             is_judged=arguments.of_type("check_invariants", check_invariants, bool),
         )
         self._network = self._driver.network
 
     def __repr__(self) -> str:
-        return f"<Cluster: {layout_text(self._layout)}>"
+        settings, joined = self._layout.settings, self._driver.joined_vnodes()
+        tokens = Map((name, token) for name, token in settings.tokens.items() if name in joined)
+        layout = replace(self._layout, settings=replace(settings, tokens=tokens))
+        return f"<Cluster: {layout_text(layout)}>"
 
     @property
     def brokers(self) -> tuple[str, ...]:
@@ -179,15 +183,19 @@ class Cluster:
     def read(
         self,
         range_id: RangeId,
-        cursor: ConsumeCursor = START,
+        cursor: ConsumeCursor | None = START,
         max_records: int = PAGE,
         *,
         frontend: str | None = None,
     ) -> Page:
-        """Read the page after a cursor. A page without records means that it has caught up."""
+        """Read the page after a cursor. A page without records means that it has caught up.
+
+        None, as `committed` returns for a new group, means `"start"`. A cursor does not name its
+        range: one of another range is accepted, and means the same position in this one.
+        """
         consume = messages.Consume(
             arguments.range_id(range_id),
-            START if cursor == START else arguments.cursor(cursor),
+            START if cursor is None or cursor == START else arguments.cursor(cursor),
             arguments.integer("max_records", max_records, 1),
         )
         return self._ask(consume, frontend, Page)
@@ -195,10 +203,13 @@ class Cluster:
     def commit(
         self, group: str, range_id: RangeId, cursor: ConsumeCursor, *, frontend: str | None = None
     ) -> None:
-        """Raise a consumer group's position in a range. A lower cursor changes nothing."""
-        commit = messages.Commit(
-            _group(group), arguments.range_id(range_id), arguments.cursor(cursor)
-        )
+        """Raise a consumer group's position in a range. A lower cursor changes nothing.
+
+        `"start"` is the first position. A cursor does not name its range: one of another range is
+        accepted, and means the same position in this one.
+        """
+        position = Cursor(0, Offset(0)) if cursor == START else arguments.cursor(cursor)
+        commit = messages.Commit(_group(group), arguments.range_id(range_id), position)
         self._ask(commit, frontend, Ok)
 
     def committed(
@@ -276,13 +287,19 @@ class Cluster:
         self._driver.do(actions.LoseDisk(self._broker(broker)))
 
     def damage(self, broker: str, topic: str) -> None:
-        """Destroy a running broker's copies of a topic. Its store notices, as by a checksum."""
+        """Destroy a running broker's copies of a topic. Its store notices, as by a checksum.
+
+        It raises ValueError if the broker has no such copy.
+        """
         name, topic_name = self._broker(broker), arguments.topic_name(topic)
         if name in self._network.stopped:
             raise ValueError(f"{name} is stopped, and would not notice the damage: start it first")
-        for segment_id in sorted(self._network.store_of(name).copies):
-            if segment_id.range_id.topic == topic_name:
-                self._driver.do(actions.DamageCopy(name, segment_id))
+        copies = self._network.store_of(name).copies
+        damaged = sorted(each for each in copies if each.range_id.topic == topic_name)
+        if not damaged:
+            raise ValueError(f"{name} has no copy of the topic {topic_name} to damage")
+        for segment_id in damaged:
+            self._driver.do(actions.DamageCopy(name, segment_id))
 
     def partition(self, *nodes: str) -> None:
         """Lose all messages between these nodes and the others. Without nodes, end that."""
@@ -408,6 +425,8 @@ class Cluster:
     ) -> Answer:
         pending = self._driver.submit(operation, self._frontend(frontend), role)
         self._driver.wait_for(pending)
+        if not pending.is_done:
+            raise RequestError(operation, messages.Unavailable())
         result = pending.result()
         assert isinstance(result, kind)
         return result

@@ -20,7 +20,7 @@ from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import Operate, Operation, Response
 from malachi_model.reference.target.values import Address, RequestId, Topic
 from malachi_model.reference.target.vnode import Vnode
-from malachi_model.spec.vocabulary import Broker, RangeId
+from malachi_model.spec.vocabulary import Broker, RangeId, VnodeId
 
 TICK_MS = 100
 """How much time passes before each round of timers."""
@@ -151,6 +151,11 @@ class Driver:
     def _lasting_state(self) -> list[object]:
         layout, nodes = self.network.layout, self.network.nodes
         return [nodes[name] for name in (*layout.brokers, *layout.settings.tokens)]
+
+    def joined_vnodes(self) -> frozenset[VnodeId]:
+        """Return the vnodes that are on the ring of any vnode. The others are spare."""
+        vnodes = [node for node in self.network.nodes.values() if isinstance(node, Vnode)]
+        return frozenset(name for vnode in vnodes for name in vnode.ring)
 
     def topics(self) -> list[Topic]:
         """Return what the vnodes list, by name. A topic in a handover is with its old vnode."""

@@ -26,14 +26,9 @@ def as_harm(invariant: Invariant) -> Harm:
 
     @wraps(invariant)
     def harm(*values: object) -> str | None:
-        result: object = invariant(*values)
-        if result is None or result is True:
-            return None
-        if result is False:
-            return f"{invariant.__name__} returns False"
-        if not isinstance(result, str):
-            kind = type(result).__name__
-            raise TypeError(f"{invariant.__name__} must return None or a string, not {kind}")
+        result = invariant(*values)
+        if isinstance(result, bool):
+            return None if result else f"{invariant.__name__} returns False"
         return result
 
     return harm

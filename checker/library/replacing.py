@@ -6,12 +6,26 @@ from importlib import import_module
 from inspect import signature
 from pkgutil import iter_modules
 from types import FunctionType, ModuleType
-from typing import Any
+from typing import Any, get_args, get_origin, get_type_hints
 
 from malachi_model.checker.model.calls.rules import Function, Rules
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import target
+
+
+def result_type_of(name: str) -> object:
+    """Return the type that the rule of this name returns, or `Any` if there is no such rule."""
+    prefix, _, function = name.rpartition(".")
+    if not prefix:
+        declared = get_type_hints(Rules).get(name)
+        # A rule that only a repair has is declared as a function or None.
+        found = [each for each in (declared, *get_args(declared)) if get_origin(each) is Callable]
+        return get_args(found[0])[-1] if found else Any
+    original = getattr(_target_modules().get(prefix), function, None)
+    if not isinstance(original, FunctionType):
+        return Any
+    return get_type_hints(original).get("return", Any)
 
 
 def rules_replacing(rules: Rules, own: Mapping[str, Function]) -> Rules:
@@ -28,10 +42,7 @@ def roles_replacing(roles: Roles, own: Mapping[str, Function]) -> Roles:
     A function calls another by its global name. So the roles run in a copy of the target's modules,
     in which those names mean the user's functions. The classes are shared, and so are the values.
     """
-    modules = {
-        each.name: import_module(f"{target.__name__}.{each.name}")
-        for each in iter_modules(target.__path__)
-    }
+    modules = _target_modules()
     copies: dict[int, Any] = {id(each): ModuleType(each.__name__) for each in modules.values()}
     functions: dict[str, Function] = {}
     for prefix, module in modules.items():
@@ -46,6 +57,13 @@ def roles_replacing(roles: Roles, own: Mapping[str, Function]) -> Roles:
         vars(copies[id(module)]).update(copied)
     steps = {each.name: getattr(roles, each.name) for each in fields(Roles)}
     return replace(roles, **{name: copies.get(id(step), step) for name, step in steps.items()})
+
+
+def _target_modules() -> dict[str, ModuleType]:
+    return {
+        each.name: import_module(f"{target.__name__}.{each.name}")
+        for each in iter_modules(target.__path__)
+    }
 
 
 def _with_globals(function: FunctionType, names: dict[str, Any]) -> FunctionType:

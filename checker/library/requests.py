@@ -3,8 +3,18 @@
 from dataclasses import astuple, dataclass
 
 from malachi_model.checker.model.network.wording import operation_text, result_text
-from malachi_model.reference.target.messages import Operation, Result, Unavailable
+from malachi_model.reference.target.messages import (
+    Consume,
+    Describe,
+    GetCommitted,
+    Operation,
+    Result,
+    Unavailable,
+)
 from malachi_model.spec.replies import Refusal
+
+READS_OF_CLUSTER = (Consume, Describe, GetCommitted)
+READS_OF_BROKER = ("read", "read_consume", "stream_history", "read_history", "topic_policy_name")
 
 
 class RequestError(Exception):
@@ -15,16 +25,20 @@ class RequestError(Exception):
     refusal: Refusal
     """The refusal with its facts, such as the `end_offset` of `Sealed`."""
     may_have_taken_effect: bool
-    """If false, the request has certainly had no effect, and never will."""
+    """If false, the request has certainly had no effect, and never will. A read has none."""
+    _is_under_way = False
 
     def __init__(self, operation: Operation | str, refusal: Refusal) -> None:
         super().__init__(operation, refusal)
         self.reason = refusal.name
         self.refusal = refusal
-        self.may_have_taken_effect = not refusal.is_definite
+        is_read = isinstance(operation, READS_OF_CLUSTER) or operation in READS_OF_BROKER
+        self.may_have_taken_effect = not (refusal.is_definite or is_read)
 
     def __str__(self) -> str:
         operation, refusal = self.args
+        if self._is_under_way:
+            return f"{operation_text(operation)}: there is no answer yet; call deliver or settle"
         effect = "may have taken" if self.may_have_taken_effect else "has had no"
         if isinstance(operation, str):  # the name of a call of a `Broker`
             said = " ".join(map(str, (refusal.name, *astuple(refusal))))
@@ -46,7 +60,11 @@ class Pending:
 
     def result(self) -> Result:
         """Return the answer. Raise RequestError if it is a refusal, or if there is none yet."""
-        answer = Unavailable() if self._answer is None else self._answer
+        answer = self._answer
+        if answer is None:
+            error = RequestError(self.operation, Unavailable())
+            error._is_under_way = True  # noqa: SLF001 - it is this module's
+            raise error
         if isinstance(answer, Refusal):
             raise RequestError(self.operation, answer)
         return answer

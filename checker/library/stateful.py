@@ -118,7 +118,8 @@ class ClusterMachine(RuleBasedStateMachine):
         if is_whole_disk or broker in self.cluster.stopped:
             self.cluster.lose_disk(broker)
         else:
-            self.cluster.damage(broker, self.topic)
+            with suppress(ValueError):  # it has no copy
+                self.cluster.damage(broker, self.topic)
 
     @rule()
     def settle(self) -> None:

@@ -9,7 +9,7 @@ import pytest
 from malachi_model import Backend, Broker, Record, RequestError
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.spec.commands import CreateTopic, SetSegmentReplicas
-from malachi_model.spec.replies import Appended, Failed, Sealed
+from malachi_model.spec.replies import Appended, Failed, Records, Sealed
 from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, SegmentId
 
 LISTED = Path(__file__).parents[1] / "data" / "source_functions.txt"
@@ -185,6 +185,40 @@ def test_the_callers_functions_take_the_place_of_the_backend():
         broker.produce("t", [B], lambda _: Failed("timeout"))
 
 
+def test_a_failed_read_has_had_no_effect():
+    broker = opened()
+    broker.produce("t", [A])
+
+    with pytest.raises(RequestError, match="failed timeout; it has had no effect"):
+        broker.read(ROOT, 0, 1, lambda *_: Failed("timeout"))
+
+
+@pytest.mark.parametrize("result", [[], None, Records((b"A",))])
+def test_a_wrong_result_of_a_read_fun_raises(result):
+    broker = opened()
+    broker.produce("t", [A])
+
+    with pytest.raises(TypeError, match=r"read_fun returns .* must"):
+        broker.read_consume(ROOT, "start", 1, lambda *_: result)
+
+
+def test_a_wrong_result_of_a_command_fun_undoes_its_command():
+    backend = Backend()
+    broker = Broker.open(backend=backend, command_fun=lambda *it: backend.command(*it)[1])
+    before = broker.state, backend.view
+
+    with pytest.raises(TypeError, match=r"command_fun returns .* must return \(View, Ok or"):
+        broker.create_topic("t", 4)
+
+    assert (broker.state, backend.view) == before
+
+
+def test_a_replica_set_is_capped_at_the_number_of_brokers():
+    _, (dispatch,) = opened(replication_factor=3).produce_plan("t", [A])
+
+    assert dispatch.replica_set == ("b1",)
+
+
 def test_a_produce_that_fails_in_its_second_range_may_have_taken_effect():
     broker = opened()
     broker.split_range(ROOT)
@@ -222,6 +256,10 @@ def test_the_repaired_protocol_applies_each_repair_or_says_that_it_cannot():
 
 
 WRONG = {
+    "returns None, and must return Appended or": lambda it: it.produce("t", [A], lambda _: None),
+    "whose last must be int": lambda it: it.produce("t", [A], lambda _: Appended("0")),
+    "call Broker.open": lambda _: Broker(),
+    "a bug, not of a repair: .*keep-edge": lambda _: Broker.open(repairs=["expired-range"]),
     "topic must be str": lambda it: it.create_topic(b"u", 4),
     "records must be a list": lambda it: it.produce("t", A),
     "a record must be Record": lambda it: it.produce("t", [A, b"x"]),

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model import Roles, check
+from malachi_model import FunctionError, Roles, check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import repairs
 from malachi_model.reference.target import producing, ring, store
 
 SCOPES = """
@@ -133,6 +134,15 @@ def test_a_rule_of_the_documented_protocol_is_replaced():
     assert result.invariant == "a_fence_answers_where_the_log_ends"
 
 
+@pytest.mark.slow
+def test_a_rule_that_only_a_repair_has_may_return_its_result():
+    rules = {"confirmed_end": repairs.confirmed_end}
+
+    result = check("open-rolled-repaired", rules=rules, max_states=300)
+
+    assert "never calls" not in str(result)
+
+
 def short(truth, segment):
     return "it is long" if truth.content(segment).end > 1 else None
 
@@ -185,7 +195,52 @@ def test_a_search_that_shows_nothing_is_undecided():
     assert "never calls heal" in str(unused)
 
 
+def mine(truth, segment):  # noqa: ARG001
+    return segment.nope
+
+
+def without_span(segment, _copy, _lead):
+    return segment.span
+
+
+FAILING = {
+    r"^mine \(an invariant\) raises AttributeError": ("batch", {"invariants": [mine]}),
+    "an invariant. returns 0, and must return str or bool or None": (
+        "overtake",
+        {"invariants": [lambda metadata: 0]},  # noqa: ARG005
+    ),
+    r"^without_span \(the rule store.committed_end\) raises": (
+        "batch",
+        {"rules": {"store.committed_end": without_span}},
+    ),
+    "store.committed_end. returns None, and must return int": (
+        "batch",
+        {"rules": {"store.committed_end": lambda *_: None}},
+    ),
+    r"the rule fence. returns 0, and must return \(Log, int, int\)": (
+        "overtake",
+        {"rules": {"fence": lambda _: 0}},
+    ),
+    "the role store. returns None": ("batch", {"roles": Roles(store=lambda *_: None)}),
+    "after a call of <lambda> .the rule fence.": (
+        "overtake",
+        {"rules": {"fence": lambda log: (replace(log, records=None), 0, 0)}},
+    ),
+}
+
+
+@pytest.mark.parametrize("words", FAILING)
+def test_a_failing_function_of_the_users_is_named(words):
+    scope, options = FAILING[words]
+
+    with pytest.raises(FunctionError, match=words) as raised:
+        check(f"mine.toml:{scope}", **options)
+
+    assert isinstance(raised.value.__cause__, AttributeError) == ("raises" in words)
+
+
 WRONG = {
+    "name of a bug, not of a scope: `malachi-model findings": lambda: check("expired-range"),
     "no scope 'rol'": lambda: check("rol"),
     "scope must be str": lambda: check(3),
     "has 3 scopes": lambda: check("mine.toml"),

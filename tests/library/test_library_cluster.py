@@ -128,6 +128,41 @@ def test_a_group_goes_on_from_its_position(cluster):
     ]
 
 
+def test_a_new_group_reads_from_the_start_and_may_commit_it(cluster):
+    cluster.produce("t", b"a")
+    whole = cluster.read(ROOT)
+    assert cluster.read(ROOT, cluster.committed("g", ROOT)) == whole
+
+    cluster.commit("g", ROOT, "start")
+
+    assert cluster.committed("g", ROOT) == Cursor(0, 0)
+    assert cluster.read(ROOT, Cursor(0, 0)) == whole
+
+
+def test_a_read_that_times_out_has_had_no_effect(cluster):
+    cluster.stop("f1")
+
+    with pytest.raises(RequestError, match="has had no effect") as caught:
+        cluster.read(ROOT, frontend="f1")
+
+    assert (caught.value.reason, caught.value.may_have_taken_effect) == ("unavailable", False)
+
+
+def test_a_request_under_way_says_that_it_has_no_answer_yet(cluster):
+    pending = cluster.submit(Roll(ROOT))
+
+    with pytest.raises(RequestError, match="no answer yet; call deliver or settle"):
+        pending.result()
+
+
+def test_the_repr_lists_a_vnode_once_it_has_joined(cluster):
+    assert "b3 v1 c1" in repr(cluster)
+
+    cluster.add_vnode("v3")
+
+    assert "b3 v1 v3 c1" in repr(cluster)
+
+
 def test_retention_follows_the_simulated_clock_and_is_told_as_a_skip():
     cluster = Cluster(policies={"hour": Policy(retention=RetentionPolicy(max_age_ms=3_600_000))})
     cluster.create_topic("t")
@@ -246,6 +281,7 @@ WRONG_CALLS = {
     "operation": (TypeError, lambda it: it.submit("roll")),
     "field": (TypeError, lambda it: it.submit(Roll("t"))),
     "nothing-in-flight": (ValueError, lambda it: it.deliver()),
+    "no-copy": (ValueError, lambda it: it.damage("b1", "nope")),
     "suspects": (TypeError, lambda it: it.tick("c1", "b1")),
 }
 
@@ -271,6 +307,7 @@ def test_a_wrong_argument_raises_and_changes_nothing(cluster, name):
         ({"brokers": "3"}, TypeError),
         ({"frontends": 0}, ValueError),
         ({"racks": ["a"]}, ValueError),
+        ({"roles": Roles(store=3)}, TypeError),
         ({"policy": "fast"}, TypeError),
         ({"policy": Policy(retention=RetentionPolicy(max_bytes=-1))}, ValueError),
     ],

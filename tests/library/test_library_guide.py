@@ -3,8 +3,11 @@
 A block of text after an example is what it prints. `tests/project/test_docs.py` runs the commands.
 """
 
+import builtins
+import re
 import subprocess
 import sys
+import typing
 import zipfile
 from itertools import pairwise
 
@@ -85,3 +88,13 @@ def test_the_api_page_is_made_from_the_docstrings():
         "python -m malachi_model.checker.library.api_page > docs/reference/python.md"
     )
     assert [name for name in malachi_model.__all__ if f"\n## {name}\n" not in written] == []
+
+
+def test_the_api_page_says_where_each_type_of_a_signature_is():
+    page = api_page.page()
+    signatures = " ".join(re.findall(r"^(?:- )?`([^`]*)`", page, re.MULTILINE))
+    used = set(re.findall(r"\b[A-Z][a-z]\w*", signatures))
+    explained = set(re.findall(r"^(?:#+ |\| `)(\w+)", page, re.MULTILINE))
+
+    assert used - explained - {*dir(builtins), *dir(typing), "PathLike"} == set()
+    assert {"Disk", "Lead", "Offset", "ReadFun"} <= explained

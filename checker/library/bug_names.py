@@ -1,0 +1,12 @@
+"""Recognises the name of a bug, which a user may give in the place of a scope or a repair."""
+
+from collections.abc import Sequence
+
+
+def repairs_of_bug(name: str) -> Sequence[str] | None:
+    """Return the repairs of the hole or the bug with this name, or None if there is no such."""
+    from malachi_model.checker.model.findings import bugs  # noqa: PLC0415 - only errors need it
+
+    known = {each.name: each.repairs for each in bugs.BUGS.values()}
+    known.update((each.name, each.repairs) for each in bugs.HOLES)
+    return known.get(name)

@@ -1,0 +1,96 @@
+"""Watches a user's functions in a search: whether it calls them, and which of them fails."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import fields, replace
+from functools import wraps
+from typing import get_args
+
+from malachi_model.checker.library.result_types import fits, wrong_result
+from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.support.errors import ModelError
+
+
+class FunctionError(Exception):
+    """An invariant, a rule or a role that you gave to `check` has raised, or returned nonsense.
+
+    The message names your function. If that has raised, its exception is the `__cause__`.
+    """
+
+
+class Watch:
+    """Notes which of the user's functions a search calls. One that it skips is not checked."""
+
+    def __init__(self) -> None:
+        self._names: dict[Function, str] = {}
+        self._uncalled: dict[Function, str] = {}
+        self._raised: list[tuple[Exception, str]] = []
+        """Each exception that has left a function, with its name. The innermost comes first."""
+
+    def add(self, what: str, function: Function, result_type: object) -> Function:
+        """Return a function that does the same, notes its calls, and checks its results."""
+        given: object = function
+        if not callable(given):
+            raise TypeError(f"{what} must be a function, not {type(given).__name__}")
+        name = f"{getattr(function, '__name__', type(function).__name__)} ({what})"
+
+        @wraps(function)
+        def watched(*values: object, **named: object) -> object:
+            self._uncalled.pop(watched, None)
+            try:
+                result = function(*values, **named)
+            except Exception as error:
+                self._raised.append((error, name))
+                raise
+            if not fits(result, result_type):
+                wrong = FunctionError(f"{name} {wrong_result(result, result_type)}")
+                self._raised.append((wrong, name))
+                raise wrong
+            return result
+
+        self._names[watched] = self._uncalled[watched] = name
+        return watched
+
+    def add_roles(self, roles: Roles) -> Roles:
+        """Return roles whose replaced step functions are watched."""
+        own = {
+            each.name: self.add(f"the role {each.name}", step, get_args(each.type)[-1])
+            for each in fields(Roles)
+            if (step := getattr(roles, each.name)) is not each.default
+        }
+        return replace(roles, **own)
+
+    def never_called(self) -> list[str]:
+        """Return a line for each function that has not been called."""
+        return [f"this scope never calls {each}" for each in self._uncalled.values()]
+
+    @contextmanager
+    def blaming(self) -> Iterator[None]:
+        """Raise FunctionError if the block fails because of a watched function.
+
+        The search itself blames the step or the invariant of the scope that has called it.
+        """
+        try:
+            yield
+        except Exception as error:
+            chain = list(_chain(error))
+            for raised, name in self._raised:
+                if not any(raised is each for each in chain):
+                    continue
+                if isinstance(raised, FunctionError):
+                    raise FunctionError(str(raised)) from None
+                said = f"{name} raises {type(raised).__name__}: {raised}"
+                raise FunctionError(said.removesuffix(": ")) from raised
+            # A result of the right type may have a wrong field, which fails where it is used.
+            called = [name for each, name in self._names.items() if each not in self._uncalled]
+            if isinstance(error, ModelError) and called:
+                raise FunctionError(f"after a call of {' and '.join(called)}, {error}") from error
+            raise
+
+
+def _chain(error: BaseException | None) -> Iterator[BaseException]:
+    """Yield an exception, and then each that has led to the one before."""
+    while error is not None:
+        yield error
+        error = error.__cause__ or error.__context__
