@@ -346,8 +346,7 @@ def main() -> None:
         except BaseException as error:
             if (rule := as_rule_error(error)) is None:
                 raise
-            said = f"{rule.args[0]}, in the proof of the step `{name}`"
-            result, reason = {BROKEN_RULE: [said, rule.path, rule.line, rule.function]}, None
+            result, reason = {BROKEN_RULE: rule_error_json(rule, name)}, None
         answers.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
         answers.flush()
 
@@ -355,6 +354,12 @@ def main() -> None:
 UNCACHED = "uncached"
 BROKEN_RULE = "broken rule"
 """The only field of a result if a rule has misbehaved: the arguments of its RuleError."""
+
+
+def rule_error_json(rule: RuleError, step: str) -> list[object]:
+    """Return the arguments of a RuleError that also names the step of the proof."""
+    said = f"{rule.args[0]}, in the proof of the step `{step}`"
+    return [said, rule.path, rule.line, rule.function]
 
 
 class Proofs:

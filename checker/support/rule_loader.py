@@ -65,7 +65,7 @@ def _print_to_stderr(*values: object, **options: Any) -> None:  # noqa: ANN401 -
     print(*values, **{"file": sys.stderr, "flush": True, **options})  # noqa: T201 - a rule's own
 
 
-def _functions(module: ModuleType) -> Iterator[FunctionType]:
+def functions_in(module: ModuleType) -> Iterator[FunctionType]:
     """Yield the functions and methods that are written in a module."""
     values = list(vars(module).values())
     for each in values.copy():
@@ -108,7 +108,7 @@ def _guard_results(module: ModuleType) -> None:
     A `match` is trusted to have a case for every value. So the unedited reference keeps its code,
     and its cached verdicts are the same in every process.
     """
-    for function in filter(_may_lack_result, list(_functions(module))):
+    for function in filter(_may_lack_result, list(functions_in(module))):
         old = function.__code__
         tree = _parse_definition(old)
         nodes = (each for each in ast.walk(tree) if isinstance(each, ast.FunctionDef))

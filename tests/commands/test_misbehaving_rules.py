@@ -58,6 +58,24 @@ def test_a_command_names_a_misbehaving_rule_and_the_run_that_leads_there(copy, l
     assert re.search(r"(?m)^ +2\. ", done.stderr)
 
 
+@pytest.mark.parametrize(
+    ("line", "code", "said"),
+    [
+        ("return", Exit.USAGE, "returns nothing"),
+        ("raise ValueError('boom')", Exit.USAGE, "ValueError: boom"),
+        ("__import__('sys').exit(0)", Exit.USAGE, "SystemExit"),
+        ("assert False", Exit.UNDETERMINED, "AssertionError"),
+    ],
+)
+def test_the_proof_of_the_target_names_a_misbehaving_rule(copy, line, code, said):
+    closing = "reference/target/closing.py"
+    with copy.edited(closing, copy.with_first_line(closing, "is_agreed", line)):
+        done = copy.run("prove", "--protocol", "target", "Fenced", "--jobs", "1")
+
+    assert done.returncode == code
+    assert re.search(rf"{closing}:\d+: is_agreed .*{said}", done.stdout + done.stderr)
+
+
 def test_sigterm_ends_an_endless_rule(copy, tmp_path):
     begun = tmp_path / "begun"
     with (

@@ -17,6 +17,7 @@ from malachi_model.checker.prove.target.constants import untested_constants
 from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.records import Piece, Records, Requests
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId, Span
@@ -117,6 +118,20 @@ def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
         result = prove_obligation("a frontend gets Stored")
 
     assert "cannot run on unknown values" in result["unknown"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("line", ["assert False", "{}['x']", "closing.ends['x']"])
+def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
+    name = "a coordinator gets Fenced"
+    monkeypatch.setattr(command, "obligations", lambda: [name])
+    monkeypatch.setattr(command, "_prove_until_refuted", lambda *_: [prove_obligation(name)])
+
+    with (
+        edited("closing", "    agreeing = [", f"    {line}\n    agreeing = ["),
+        pytest.raises(RuleError, match=r"closing\.py:\d+: is_agreed .*raises"),
+    ):
+        command.prove_target((), ProofSetup(), None, 1)
 
 
 def test_a_step_that_no_state_takes_is_not_proved(monkeypatch):

@@ -93,7 +93,7 @@ from malachi_model.checker.support import rule_loader
 for each in pkgutil.walk_packages(reference.__path__, rule_loader.PACKAGE):
     __import__(each.name)
 modules = [each for name, each in sys.modules.items() if name.startswith(rule_loader.PACKAGE)]
-before = {it: it.__code__ for each in modules for it in rule_loader._functions(each)}
+before = {it: it.__code__ for each in modules for it in rule_loader.functions_in(each)}
 rule_loader.guard_reference()
 print(len(before) > 200, [each for each, code in before.items() if each.__code__ is not code])
 """

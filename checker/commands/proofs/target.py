@@ -13,6 +13,7 @@ from malachi_model.checker.prove.target import worker
 from malachi_model.checker.prove.target.constants import untested_constants
 from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
 from malachi_model.checker.support import output
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.wording import counted
@@ -69,7 +70,8 @@ def prove_target(
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
-    With `words`, only those are tried that have one of them in their names.
+    With `words`, only those are tried that have one of them in their names. Raises
+    RuleError if a rule misbehaves.
     """
     try:
         every = list(obligations())
@@ -83,13 +85,35 @@ def prove_target(
     names = [name for name in every if not words or {*words} & {*name.split()}]
     results = _prove_until_refuted(names, asked, defect, jobs)
     compared = {number for each in results for number in each.pop("constants", ())}
+    failing = _rules_that_always_crash(results)
     if any(law["refuted"] for each in results for law in each["laws"]):
         return results
+    for result, rule in failing:
+        if len(names) == len(every):
+            raise rule
+        # It may return in an obligation that was not chosen.
+        result["unknown"] = f"a rule fails whenever it is called: {rule}"
+        for law in result["laws"]:
+            law.update(verdict="unknown", unknown=result["unknown"])
     if len(names) < len(every):
         left = counted(len(every) - len(names), "obligation")
         return [*results, crashed_result("the theorem", f"it needs the other {left} too")]
     untested = untested_constants(compared)
     return [*results, *(crashed_result("the bounds of the proof", why) for why in untested)]
+
+
+def _rules_that_always_crash(results: Sequence[Any]) -> list[tuple[Any, RuleError]]:
+    """Return each result in which a rule crashes that returns in none, with the rule's error.
+
+    This removes the fields `returned` and `crashes`, which are no part of the report.
+    """
+    returned = {name for each in results for name in each.pop("returned", ())}
+    return [
+        (each, RuleError(*error))
+        for each in results
+        for name, error in each.pop("crashes", {}).items()
+        if name not in returned
+    ]
 
 
 def _prove_until_refuted(

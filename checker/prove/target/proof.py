@@ -11,14 +11,18 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.durability.implication import ClaimSolver
 from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
 from malachi_model.checker.prove.paths import CodePath, ExcludedError, Explorer
+from malachi_model.checker.prove.proof_run import rule_error_json
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.target.conditions import Condition
+from malachi_model.checker.prove.target.crashes import Returns
 from malachi_model.checker.prove.target.display import counterexample_json
 from malachi_model.checker.prove.target.obligations import Obligation, obligations
 from malachi_model.checker.prove.target.records import Piece, Requests
 from malachi_model.checker.prove.target.scene import Bounds, Scene
 from malachi_model.checker.prove.target.substitutes import substituted
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
+from malachi_model.checker.support.rule_errors import NO_RESULT, as_rule_error
 from malachi_model.reference.target.values import RequestId
 
 Plain = dict[str, object]
@@ -39,15 +43,20 @@ class _Explorer(Explorer):
 
     scene: Scene
 
-    def run(self, obligation: Obligation, bounds: Bounds, roles: Roles) -> Outcome:
+    def run(
+        self, obligation: Obligation, bounds: Bounds, roles: Roles, returns: Returns
+    ) -> Outcome:
         """Run an obligation once, on the current path."""
         self.scene = Scene(self, bounds, roles)
         try:
             obligation(self.scene)
-        except (ExcludedError, UndecidedError):
+        except (ExcludedError, UndecidedError) as error:
+            returns.end_path(error)
             raise
         except Exception as error:  # noqa: BLE001 - it counts only if a valid state takes the path
+            returns.end_path(error)
             return Outcome(self.scene, error)
+        returns.end_path(None)
         return Outcome(self.scene, None)
 
     def repeated(self, values: tuple[object, ...], times: int) -> Requests:
@@ -64,6 +73,12 @@ def _is_crash(outcome: Outcome) -> bool:
         return False
     *_, (frame, _) = walk_tb(error.__traceback__)
     return str(frame.f_globals["__name__"]).startswith(_OF_ROLES)
+
+
+def _may_come_from_a_stand_in(error: Exception) -> bool:
+    """Whether a rule may have raised only because its values are not the real ones."""
+    is_of_type = isinstance(error, NotSymbolicError | TypeError | AttributeError)
+    return is_of_type and str(error) != NO_RESULT
 
 
 def _facts(path: CodePath[Outcome]) -> dict[str, None]:
@@ -85,8 +100,11 @@ def _texts(formulas: Iterable[Formula]) -> dict[str, None]:
 class _Results:
     """What the paths of one obligation have shown so far."""
 
-    def __init__(self, name: str, solver: ClaimSolver) -> None:
-        self.name, self.solver = name, solver
+    def __init__(self, name: str, solver: ClaimSolver, returns: Returns) -> None:
+        self.name, self.solver, self.returns = name, solver, returns
+        self.broken_rule: RuleError | None = None
+        self.crashes: dict[str, RuleError] = {}
+        """For each function that has crashed before it ever returned, its first error."""
         self.paths = Counter[Condition]()
         self.refuted: dict[Condition, Plain] = {}
         self.unknown: str | None = None
@@ -98,13 +116,11 @@ class _Results:
     def add(self, path: CodePath[Outcome]) -> None:
         """Check the claims of one path."""
         scene, error = path.outcome
-        if _is_crash(path.outcome):
+        if error is not None:
+            note = self._add_crash if _is_crash(path.outcome) else self._add_error
+            note(path, error)
             return
         facts = _facts(path)
-        if error is not None:
-            if self.unknown is None and self._is_possible(facts, scene):
-                self.unknown = f"the step cannot run on unknown values: {error}"
-            return
         self.constants.update(abs(atom.bound) for atom in path.condition)
         conditions = dict.fromkeys(each.condition for each in scene.claims)
         self.paths.update(conditions.keys())
@@ -119,6 +135,23 @@ class _Results:
             broken = next(each for each in scene.claims if not value_of(smtlib(each.formula)))
             shown = counterexample_json(self.name, scene, broken.condition, value_of)
             self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
+
+    def _add_crash(self, path: CodePath[Outcome], error: Exception) -> None:
+        for name in self.returns.ended_by(error)[-1:]:
+            is_new = name not in self.returns.returned and name not in self.crashes
+            if is_new and self._is_possible(_facts(path), path.outcome.scene):
+                self.crashes[name] = as_rule_error(error) or RuleError(f"{name} raises {error!r}")
+
+    def _add_error(self, path: CodePath[Outcome], error: Exception) -> None:
+        rule = as_rule_error(error)
+        is_of_rule = rule is not None and not _may_come_from_a_stand_in(error)
+        is_new = (self.broken_rule if is_of_rule else self.unknown) is None
+        if not (is_new and self._is_possible(_facts(path), path.outcome.scene)):
+            return
+        if is_of_rule:
+            self.broken_rule = rule
+        else:
+            self.unknown = f"the step cannot run on unknown values: {rule or error}"
 
     def _is_possible(self, facts: dict[str, None], scene: Scene) -> bool:
         return self.solver.counterexample(facts | _texts(scene.invariant()), [False]) is not None
@@ -145,12 +178,16 @@ def prove_obligation(
     hear: Hearer | None = None,
     roles: Roles = Roles(),
 ) -> dict[str, Any]:
-    """Prove one obligation, up to its first counterexample. Return the result as JSON."""
+    """Prove one obligation, up to its first counterexample. Return the result as JSON.
+
+    Raises RuleError if there is no counterexample, and a rule misbehaves in a valid state.
+    """
     obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES)
-    results = _Results(name, ClaimSolver(timeout, hear))
+    returns = Returns()
+    results = _Results(name, ClaimSolver(timeout, hear), returns)
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
-    paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles))
-    with substituted(), closing(paths):
+    paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
+    with returns.tracking(), substituted(), closing(paths):
         try:
             for path in paths:
                 count, begun = count + 1, time.process_time()
@@ -161,6 +198,8 @@ def prove_obligation(
                     break
         except UndecidedError as error:
             results.unknown = str(error)
+    if results.broken_rule is not None and not results.refuted:
+        raise results.broken_rule
     if not (results.unknown or results.refuted or results.possible):
         results.unknown = "no state takes this step, so nothing is proved of it"
     seconds, seconds_each = time.process_time() - started, judging / (results.paths.total() or 1)
@@ -174,4 +213,6 @@ def prove_obligation(
         "unknown": results.unknown,
         "laws": [results.as_json(each, seconds_each) for each in judged],
         "constants": sorted(results.constants),
+        "returned": sorted(returns.returned),
+        "crashes": {each: rule_error_json(rule, name) for each, rule in results.crashes.items()},
     }

@@ -7,14 +7,18 @@ from pathlib import Path
 
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
 from malachi_model.checker.prove.solving import QueryWriter
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.scene import Bounds
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.supervision import supervise_rules
 
 
 def main() -> None:
     """Write the result of each obligation as one line of JSON."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # an interrupt is for whoever started this
+    supervise_rules()
     answers, sys.stdout = sys.stdout, sys.stderr  # a role may print
     given = json.loads(sys.argv[1])
     asked, defect = given["asked"], given["defect"] and target_defect_named(given["defect"])
@@ -22,6 +26,11 @@ def main() -> None:
     roles = defect.roles if defect else Roles()
     for name in map(str.strip, sys.stdin):
         hear = None if folder is None else QueryWriter(Path(folder), name).write_query
-        result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
+        try:
+            result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
+        except BaseException as error:
+            if (rule := as_rule_error(error)) is None:
+                raise
+            result = {BROKEN_RULE: rule_error_json(rule, name)}
         answers.write(json.dumps(result) + "\n")
         answers.flush()

@@ -1,0 +1,59 @@
+"""Tells a rule that crashes in some states, which the proof allows, from one that always does.
+
+The proof says nothing of the code behind a rule that never returns, so it must not pass then.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from traceback import walk_tb
+
+from malachi_model import reference
+from malachi_model.checker.prove.target.substitutes import modules_in
+from malachi_model.checker.search.verdict_cache import track_call
+from malachi_model.checker.support.rule_loader import functions_in
+
+
+class Returns:
+    """Notes which functions of the reference have returned on some execution path."""
+
+    def __init__(self) -> None:
+        self.returned: set[str] = set()
+        self._functions = {
+            f"{module.__name__}.{each.__code__.co_qualname}": each
+            for module in modules_in(reference)
+            if module.__file__
+            for each in functions_in(module)
+            if each.__closure__ is None  # `track_call` cannot patch the others
+        }
+        self._called: set[str] = set()
+        self._undo: dict[str, Callable[[], None]] = {}
+
+    @contextmanager
+    def tracking(self) -> Iterator[None]:
+        """Within the block, note the calls. `end_path` has to follow each path."""
+        try:
+            for name in self._functions:
+                self._track(name)
+            yield
+        finally:
+            for restore in self._undo.values():
+                restore()
+
+    def end_path(self, error: BaseException | None) -> None:
+        """Note that each function that was called has returned, unless `error` has ended it."""
+        ended = self._called.intersection(self.ended_by(error)) if error and self._called else set()
+        self.returned |= self._called - ended
+        self._called.clear()
+        for name in ended:
+            self._track(name)
+
+    def ended_by(self, error: BaseException) -> list[str]:
+        """Return the functions that an error has passed through, the innermost last."""
+        names = (
+            f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname.partition('.<')[0]}"
+            for frame, _ in walk_tb(error.__traceback__)
+        )
+        return [name for name in names if name in self._functions]
+
+    def _track(self, name: str) -> None:
+        self._undo[name] = track_call(self._functions[name], name, self._called)
