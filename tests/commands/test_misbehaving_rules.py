@@ -70,7 +70,7 @@ def test_a_command_names_a_misbehaving_rule_and_the_run_that_leads_there(copy, l
 def test_the_proof_of_the_target_names_a_misbehaving_rule(copy, line, code, said):
     closing = "reference/target/closing.py"
     with copy.edited(closing, copy.with_first_line(closing, "is_agreed", line)):
-        done = copy.run("prove", "--protocol", "target", "Fenced", "--jobs", "1")
+        done = copy.run("prove", "--protocol", "target", "coordinator", "Fenced", "--jobs", "1")
 
     assert done.returncode == code
     assert re.search(rf"{closing}:\d+: is_agreed .*{said}", done.stdout + done.stderr)

@@ -171,10 +171,24 @@ def test_a_large_constant_that_no_unknown_was_compared_with_is_reported():
 @pytest.mark.slow
 def test_a_part_of_the_proof_is_not_the_theorem(capsys):
     assert run([*PROVE, "Joined"]) == Exit.UNDETERMINED
-    assert "UNKNOWN the theorem: it needs the other" in capsys.readouterr().out
+    said = capsys.readouterr()
+    assert "UNKNOWN the theorem: it needs the other" in said.out
+    assert "unknown: 1 of 1 chosen obligation holds" in said.out
+    assert f"1 of {len(obligations())} obligations to prove; the whole proof takes" in said.err
 
 
-@pytest.mark.parametrize("arguments", ["nothing", "--list", "--mode raft", "--defect D02"])
+def test_a_role_and_an_event_choose_that_event_at_that_role():
+    def chosen(words):
+        return command.chosen_obligations(list(obligations()), words.split())
+
+    assert chosen("store Tick") == ["a store gets Tick"]
+    assert len(chosen("store vnode Tick Start")) == len(chosen("Tick")) == 4
+    assert chosen("") == list(obligations())
+
+
+@pytest.mark.parametrize(
+    "arguments", ["nothing", "store Joined", "--list", "--mode raft", "--defect D02"]
+)
 def test_what_the_proof_of_the_target_cannot_do_is_refused_in_one_line(arguments, capsys):
     assert run([*PROVE, *arguments.split()]) == Exit.USAGE
     assert capsys.readouterr().err.count("\n") == 1

@@ -11,7 +11,7 @@ from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import worker
 from malachi_model.checker.prove.target.constants import untested_constants
-from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
+from malachi_model.checker.prove.target.obligations import ROLES, IncompleteError, obligations
 from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
@@ -39,6 +39,10 @@ LEFT_OUT = {
     "that a batch is in only one segment": "the theorem is about each offset, not each request",
 }
 """What the search and the random runs check, and the proof does not cover, with reasons."""
+
+
+REST = "the theorem"
+"""The name of the result that says that some obligations were not chosen."""
 
 
 class _RefutedError(Exception):
@@ -70,19 +74,16 @@ def prove_target(
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
-    With `words`, only those are tried that have one of them in their names. Raises
-    RuleError if a rule misbehaves.
+    `words` choose a part of them. Raises RuleError if a rule misbehaves.
     """
     try:
         every = list(obligations())
     except IncompleteError as error:
         return [crashed_result("the list of obligations", str(error))]
-    for word in words:
-        if not any(word in name.split() for name in every):
-            raise CommandError(
-                f"no obligation is about {word}: name a role (store) or an event (Tail)"
-            )
-    names = [name for name in every if not words or {*words} & {*name.split()}]
+    names = chosen_obligations(every, words)
+    cost = "the whole proof takes about two CPU minutes"
+    chosen = f"{len(names)} of " if len(names) < len(every) else ""
+    complain(f"{chosen}{counted(len(every), 'obligation')} to prove; {cost}")
     results = _prove_until_refuted(names, asked, defect, jobs)
     compared = {number for each in results for number in each.pop("constants", ())}
     failing = _rules_that_always_crash(results)
@@ -97,9 +98,30 @@ def prove_target(
             law.update(verdict="unknown", unknown=result["unknown"])
     if len(names) < len(every):
         left = counted(len(every) - len(names), "obligation")
-        return [*results, crashed_result("the theorem", f"it needs the other {left} too")]
+        return [*results, crashed_result(REST, f"it needs the other {left} too")]
     untested = untested_constants(compared)
     return [*results, *(crashed_result("the bounds of the proof", why) for why in untested)]
+
+
+def chosen_obligations(every: Sequence[str], words: Sequence[str]) -> list[str]:
+    """Return the obligations about one of the named roles and one of the named events.
+
+    If no role or no event is named, any will do. Raises CommandError if a word chooses nothing.
+    """
+    roles = {*words} & {role.__name__.rpartition(".")[2] for role in ROLES}
+    events = {*words} - roles
+    groups = [each for each in (roles, events) if each]
+    names = [name for name in every if all(each & {*name.split()} for each in groups)]
+    for word in words:
+        if not any(word in name.split() for name in every):
+            raise CommandError(
+                f"no obligation is about {word}: name a role (store) or an event (Tail)"
+            )
+    for word in words:
+        if not any(word in name.split() for name in names):
+            others = " or ".join(sorted(events if word in roles else roles))
+            raise CommandError(f"no obligation is about both {word} and {others}: drop one of them")
+    return names
 
 
 def _rules_that_always_crash(results: Sequence[Any]) -> list[tuple[Any, RuleError]]:
@@ -120,7 +142,6 @@ def _prove_until_refuted(
     names: list[str], asked: ProofSetup, defect: str | None, jobs: int
 ) -> list[Any]:
     results: dict[str, Plain] = {}
-    complain(f"{counted(len(names), 'obligation')} to prove; all take about two CPU minutes")
     with output.progress_line() as show, suppress(_RefutedError):
 
         def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
