@@ -76,6 +76,15 @@ def test_the_proof_of_the_target_names_a_misbehaving_rule(copy, line, code, said
     assert re.search(rf"{closing}:\d+: is_agreed .*{said}", done.stdout + done.stderr)
 
 
+def test_the_run_of_a_role_that_raises_in_a_search_ends_with_its_event(copy):
+    vnode = "reference/target/vnode.py"
+    with copy.edited(vnode, copy.with_first_line(vnode, "join", "raise ValueError('boom')")):
+        done = copy.run("check", "target-vnodes")
+
+    assert done.returncode == Exit.USAGE
+    assert re.search(r"v1 -> v2: Handover.*\n +\^ the error occurs in this step", done.stderr)
+
+
 def test_sigterm_ends_an_endless_rule(copy, tmp_path):
     begun = tmp_path / "begun"
     with (

@@ -35,6 +35,7 @@ from malachi_model.checker.model.network.nodes import (
     with_erased_copy,
 )
 from malachi_model.checker.model.network.scope_lines import Pattern, any_matches
+from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.model import Guard, Outcome, Step
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend
@@ -154,7 +155,14 @@ class Reactions:
         return tuple(sorted(kept, key=lambda each: each.label))
 
     def _one(self, node: Node, offer: Offer) -> Reaction:
-        after, sends = _step(self.wiring.roles, node, offer)
+        try:
+            after, sends = _step(self.wiring.roles, node, offer)
+        except (KeyboardInterrupt, MemoryError):
+            raise
+        except BaseException as error:
+            # Only here is it known which of a step's events the role has failed on.
+            event = _label(self.name, offer.happening, ())
+            raise model_error_from(self.name, error, event) from error
         responses = tuple(message for _, message in sends if isinstance(message, Response))
         is_noted = (
             bool(responses)
