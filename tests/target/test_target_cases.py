@@ -47,6 +47,13 @@ def test_the_example_and_its_report_fit_their_schemas(played):
     validator("run").validate(json.loads(played("", "", "--format", "json")[1]))
 
 
+def test_repairs_are_refused_in_one_line(played):
+    code, said = played("", "", "--repaired", command="judge")
+
+    assert (code, said.count("\n")) == (Exit.USAGE, 1)
+    assert "is a case of the target protocol, which has no repairs: leave out" in said
+
+
 def test_another_answer_than_the_expected_one_fails(played):
     code, said = played("first = 0, last = 0", "first = 1, last = 1")
 

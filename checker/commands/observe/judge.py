@@ -251,8 +251,24 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
             option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
             said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
             if parameter.name == "repairs" and kind == "case":
+                if is_target_case(first.content_path):
+                    raise CommandError(
+                        f"{first.name} is a case of the target protocol, which has no repairs:"
+                        f" leave out {option}"
+                    )
                 raise CommandError(f"{said}. {way_to_repair(first.path)}")
             raise CommandError(f"{said}: leave it out")
+
+
+def is_target_case(path: Path) -> bool:
+    """Return whether a file is a valid case of the target protocol."""
+    from malachi_model.checker.model.calls.terms import MalformedError  # noqa: PLC0415 - as below
+    from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - logs need none
+
+    try:
+        return isinstance(case_files.parse(case_files.read(path)), case_types.TargetCase)
+    except MalformedError:
+        return False
 
 
 def way_to_repair(case: Path) -> str:
