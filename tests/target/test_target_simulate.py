@@ -91,7 +91,9 @@ def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys
 
     assert 'law = "a_producer_is_told_where_its_records_are"' in path.read_text("utf-8")
     assert run(["run", str(path)]) == Exit.USAGE
-    assert "Stored #1 is not in flight" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "the rules no longer allow this run" in said
+    assert "Stored #1 is not in flight" in said
 
 
 @pytest.mark.slow

@@ -164,10 +164,16 @@ def _why_not_served(plan: Serve) -> str | None:
     return next((unknown("kind", each, KINDS) for each in plan.kinds if each not in KINDS), None)
 
 
-def play_steps(player: Player, steps: Sequence[Step], who: str) -> Iterator[Step]:
+def play_steps(
+    player: Player, steps: Sequence[Step], who: str, *, is_counterexample: bool = False
+) -> Iterator[Step]:
     """Take the steps up to the first breach, and yield each. Raises StepError and ModelError."""
     for number, step in enumerate(steps, 1):
         if (reason := why_impossible(player, step)) is not None:
+            # Which messages and copies there are depends on the roles.
+            depends_on_rules = isinstance(step, actions.Deliver | actions.Drop | actions.DamageCopy)
+            if is_counterexample and depends_on_rules:
+                reason = f"the rules no longer allow this run, as after a fix: {reason}"
             raise StepError(number, reason)
         with playing(player, who):
             if isinstance(step, Serve):
@@ -184,7 +190,8 @@ def run_target_case(case: TargetCase) -> CaseResult:
     script = script_of(case)
     player = Player(script.layout, roles_of(case))
     taken = []
-    for step in play_steps(player, script.steps, f"the case {case.heading.name}"):
+    who = f"the case {case.heading.name}"
+    for step in play_steps(player, script.steps, who, is_counterexample=case.breaks is not None):
         if isinstance(step, Serve):
             taken.append(case_types.StepDone(wording.line_text(step), ("the cluster goes on",)))
         else:
