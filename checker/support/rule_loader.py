@@ -18,6 +18,7 @@ from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_
 from malachi_model.checker.support.rule_errors import NO_RESULT
 
 PACKAGE = "malachi_model.reference."
+_CACHE_IGNORES = ("sys",)  # the cache refuses the rule that prints, and so can name it
 
 
 class RuleFinder:

@@ -112,6 +112,7 @@ def test_what_a_rule_prints_in_a_worker_is_shown_and_leaves_the_json_whole(copy)
 
     assert (done.returncode, json.loads(done.stdout)["verdict"]) == (Exit.OK, "holds")
     assert "SEALING\n" in done.stderr
+    assert "not cached: reference.rolling.record_seal depends on print" in done.stderr
 
 
 @pytest.mark.parametrize(
