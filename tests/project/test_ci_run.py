@@ -176,3 +176,10 @@ def test_the_linters_find_nothing_in_the_workflow_and_the_scripts(command):
     done = subprocess.run(command, capture_output=True, text=True, check=False)
 
     assert (done.returncode, done.stdout) == (0, "")
+
+
+def test_a_list_of_something_unknown_is_refused(ci):
+    done = ci("--list", "nonsense")
+
+    assert done.returncode == 2
+    assert "--list takes 'long' or nothing, not 'nonsense'" in done.stderr
