@@ -3,8 +3,8 @@
 from functools import partial
 
 from malachi_model.checker.conform.roles.programs import Programs
-from malachi_model.checker.conform.roles.runs import default_plays
 from malachi_model.checker.conform.roles.serving import RoleServer
+from malachi_model.checker.conform.roles.trials import default_plays
 from malachi_model.checker.model.network.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")

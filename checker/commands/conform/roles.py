@@ -13,10 +13,10 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError, start_over_pipes
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
-from malachi_model.checker.conform.roles import runs
+from malachi_model.checker.conform.roles import trials
 from malachi_model.checker.conform.roles.programs import Process, ProgramError, Programs
-from malachi_model.checker.conform.roles.runs import Failure, Play
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
+from malachi_model.checker.conform.roles.trials import Failure, Play
 from malachi_model.checker.conform.selection import name_matches
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
@@ -107,8 +107,8 @@ def selected_plays(asked: RoleOptions) -> dict[str, Play]:
     if asked.files:
         plays = {str(path): saved_play(path) for each in asked.files for path in cases_in(each)}
     else:
-        count = runs.RANDOM_RUNS if asked.walks is None else asked.walks
-        plays = runs.default_plays(asked.seed, count)
+        count = trials.RANDOM_RUNS if asked.walks is None else asked.walks
+        plays = trials.default_plays(asked.seed, count)
     for pattern in asked.only:
         if not any(name_matches(name, (pattern,)) for name in plays):
             raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
@@ -133,7 +133,7 @@ def saved_play(path: Path) -> Play:
         raise CommandError(str(error)) from None
     except MalformedError as error:
         raise CommandError(f"{path}: {error}") from None
-    return partial(runs.play_saved, script.layout, script.steps)
+    return partial(trials.play_saved, script.layout, script.steps)
 
 
 def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
@@ -151,7 +151,7 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
             if (failure := trial.failure) is not None:
                 results.failed = (
                     name,
-                    failure if asked.no_shrink else runs.shrink(failure, programs),
+                    failure if asked.no_shrink else trials.shrink(failure, programs),
                 )
                 break
             results.passed.append(name)

@@ -13,9 +13,9 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.races import RACES
-from malachi_model.checker.conform.roles.runs import RANDOM_RUNS
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
+from malachi_model.checker.conform.roles.trials import RANDOM_RUNS
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
 from malachi_model.checker.support.exits import Exit
 from tests.support.roles import PLAYS, ROLES, programs_of

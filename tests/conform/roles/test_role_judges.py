@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from malachi_model.checker.conform.roles import runs
+from malachi_model.checker.conform.roles import trials
 from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
@@ -239,7 +239,7 @@ def test_a_silent_role_breaks_a_promise_of_service(role, tmp_path):
 
     failure = first_failure(programs, ["idle-head"])
 
-    assert failure.rule.split()[0] in runs.SERVICE
+    assert failure.rule.split()[0] in trials.SERVICE
 
 
 @pytest.mark.slow
@@ -247,11 +247,11 @@ def test_a_silent_role_breaks_a_promise_of_service(role, tmp_path):
 def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name, tmp_path):
     defect = target_defect_named(name)
     programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))
-    failure = runs.play_race(defect.shown_in, programs).failure
+    failure = trials.play_race(defect.shown_in, programs).failure
 
-    shrunk = runs.shrink(failure, programs)
+    shrunk = trials.shrink(failure, programs)
 
     saved = (defect.shown_in.layout, shrunk.run.script)
     assert len(shrunk.run.script) < len(failure.run.script)
-    assert runs.play_saved(*saved, programs).failure.rule == failure.rule
-    assert runs.play_saved(*saved, programs_of(defect.role, tmp_path)).failure is None
+    assert trials.play_saved(*saved, programs).failure.rule == failure.rule
+    assert trials.play_saved(*saved, programs_of(defect.role, tmp_path)).failure is None
