@@ -75,7 +75,7 @@ LAST = 'type = "Deliver"\nid = "b1 -> f1: Stored #1"'
     [
         ("Append #1", "Append #2", "step 5: f1 -> b1: Append #2 is not in flight (in flight: f1"),
         ("Append #1", "Append", 'step 5: step.id is "f1 -> b1: Append", not an id such as'),
-        ('"Produce"', '"Produse"', "did you mean Produce?"),
+        ('"Produce"', '"Produse"', "did you mean Produce?"),  # codespell:ignore
         ("replicas = 1", "replicas = 2", "target.settings: replicas is 2, and must be from 1"),
         ("replicas = 1", "replica = 1", "did you mean replicas?"),
         ("replicas = 1", "replicas = 1\nfirst_ring = []", "first_ring must name one or more"),

@@ -187,7 +187,7 @@ def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
         ({"first": ("b1 finds t/r0/s0 damaged",)}, "cannot happen"),
         ({"first": ("f1 ticks; slow: f1 -> b1",)}, "one of late, lost"),
         ({"lost": ("f1 to b1",)}, "selects no messages"),
-        ({"lost": ("f1 -> b1: Apend",)}, "names Apend"),
+        ({"lost": ("f1 -> b1: Apend",)}, "names Apend"),  # codespell:ignore
         ({"goals": {"it": ("p1.1 smiles",)}}, "is no condition"),
         ({"goals": {"it": ("f1 -> f1: Append",)}}, "no message can arrive"),
         ({"goals": {"it": ()}}, "without a condition"),
