@@ -11,6 +11,7 @@ from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import worker
 from malachi_model.checker.prove.target.constants import untested_constants
+from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.obligations import ROLES, IncompleteError, obligations
 from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import RuleError
@@ -96,11 +97,21 @@ def prove_target(
         result["unknown"] = f"a rule fails whenever it is called: {rule}"
         for law in result["laws"]:
             law.update(verdict="unknown", unknown=result["unknown"])
+    untested = untested_constants(compared)
+    if untested or any(each["unknown"] for each in results):
+        results += _refutation_by_runs(asked, defect)
     if len(names) < len(every):
         left = counted(len(every) - len(names), "obligation")
         return [*results, crashed_result(REST, f"it needs the other {left} too")]
-    untested = untested_constants(compared)
     return [*results, *(crashed_result("the bounds of the proof", why) for why in untested)]
+
+
+def _refutation_by_runs(asked: ProofSetup, defect: str | None) -> list[Plain]:
+    """Return the result of the runs with large sizes if one breaks the theorem, else nothing."""
+    complain(f"the proof is undecided: trying {LARGE_RUNS}")
+    found: list[Plain] = []
+    proof_run.prove_in_parallel([LARGE_RUNS], asked, defect, 1, found.append, worker.__name__)
+    return [each for each in found if each["laws"]]
 
 
 def chosen_obligations(every: Sequence[str], words: Sequence[str]) -> list[str]:
@@ -182,6 +193,14 @@ def print_theorem(asked: ProofSetup) -> None:
     _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
 
 
+def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
+    """Print the run or the step that breaks a condition."""
+    if step == LARGE_RUNS:
+        print_run(law)
+    else:
+        print_counterexample(law)
+
+
 def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
     """Print the step that breaks a condition."""
     shown = law["refuted"]
@@ -196,6 +215,19 @@ def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
             _print_wrapped(f"  {line}", "      ")
     say("The state before satisfies the invariant, but it may be one that no run reaches.")
     say("b1#7 is disk 7 of broker 1, r0/s2 is a segment, and [3, 5) are the offsets 3 and 4.")
+
+
+def print_run(law: Any) -> None:  # noqa: ANN401 - JSON
+    """Print the end of a run with large sizes that breaks an invariant."""
+    shown = law["refuted"]
+    _print_wrapped(f"REFUTED by {shown['label']} [{law['clause']}]")
+    for heading, lines in (("its last steps", shown["before"]), ("the harm", shown["after"])):
+        say(f"{heading}:")
+        for line in lines:
+            _print_wrapped(f"  {line}", "      ")
+    say(
+        "The run begins with an empty range. It has no fault, and the newest message arrives first."
+    )
 
 
 def _print_wrapped(text: str, indent: str = "  ") -> None:

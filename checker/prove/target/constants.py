@@ -19,16 +19,22 @@ def untested_constants(compared: Collection[int]) -> list[str]:
     # `x < 100` and `x >= 100` are both kept as a comparison with 99.
     tested = {number + near for number in compared for near in (-1, 0, 1)}
     return sorted(
-        {
-            f"{module.__name__.rpartition('.')[2]}.{function.__qualname__} has the constant"
-            f" {number:,}, which the proof never compared with an unknown"
-            for module in modules_in(target)
-            if module is not ring  # whose hashing the theorem does not depend on
-            for function in _functions_of(module)
-            for number in _constants_in(function)
-            if abs(number) > FEW and abs(number) not in tested
-        }
+        f"{where} has the constant {number:,}, which the proof never compared with an unknown"
+        for where, number in large_constants()
+        if abs(number) not in tested
     )
+
+
+def large_constants() -> set[tuple[str, int]]:
+    """Return each large constant of the roles, after the name of the function that has it."""
+    return {
+        (f"{module.__name__.rpartition('.')[2]}.{function.__qualname__}", number)
+        for module in modules_in(target)
+        if module is not ring  # whose hashing the theorem does not depend on
+        for function in _functions_of(module)
+        for number in _constants_in(function)
+        if abs(number) > FEW
+    }
 
 
 def _functions_of(module: ModuleType) -> Iterator[FunctionType]:

@@ -9,6 +9,7 @@ from malachi_model.checker.model.defects.target.catalogue import target_defect_n
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
 from malachi_model.checker.prove.solving import QueryWriter
+from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_runs
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.scene import Bounds
 from malachi_model.checker.support.rule_errors import as_rule_error
@@ -27,7 +28,10 @@ def main() -> None:
     for name in map(str.strip, sys.stdin):
         hear = None if folder is None else QueryWriter(Path(folder), name).write_query
         try:
-            result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
+            if name == LARGE_RUNS:
+                result = refute_by_runs(asked["timeout"], roles)
+            else:
+                result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
         except BaseException as error:
             if (rule := as_rule_error(error)) is None:
                 raise

@@ -1,0 +1,220 @@
+"""Runs of a whole cluster on plain values, with sizes just above the roles' large constants.
+
+They prove nothing. Where the proof is undecided, they look for a run that breaks the theorem.
+"""
+
+import re
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import count
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.network import answer_invariants, listing_invariants
+from malachi_model.checker.model.network.actions import Action, Ask, Deliver
+from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
+from malachi_model.checker.model.network.judge import Judge
+from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
+from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.wording import step_text
+from malachi_model.checker.prove.target.arbitrary import NAME, ROOT
+from malachi_model.checker.prove.target.constants import large_constants
+from malachi_model.checker.prove.target.lazy import FEW
+from malachi_model.checker.support.wording import cut_middle
+from malachi_model.reference.target.messages import Consume, Operation, Produce, Roll
+from malachi_model.reference.target.values import Disk, RequestId, Settings
+from malachi_model.spec.vocabulary import START, Broker, Record
+
+LARGE_RUNS = "runs with large sizes"
+"""The name under which a worker is asked for these runs, and under which they are reported."""
+_JUDGED: tuple[Callable[..., Any], ...] = (
+    *COPY_INVARIANTS,
+    listing_invariants.no_offset_or_id_is_used_twice,
+    listing_invariants.a_seal_is_final_and_true,
+    listing_invariants.no_record_expires_before_its_time,
+    answer_invariants.a_producer_is_told_where_its_records_are,
+    answer_invariants.a_page_has_what_its_cursor_passes,
+)
+ON_RECORDS = {each.__name__: each for each in _JUDGED}
+"""The invariants of runs that say where records are, and that they stay. No other refutes."""
+WIDEST = 64
+"""A constant up to this one may also be a number of bits."""
+MOST_MESSAGES = 10_000
+"""A request that causes more messages is taken for one that never ends."""
+SHOWN_STEPS = 5
+LONGEST_LINE = 180
+
+
+class _EndError(Exception):
+    """Ends a run: at a breach, or because it takes too long."""
+
+
+class Run:
+    """One client and a cluster without faults. Each step is judged."""
+
+    def __init__(self, roles: Roles, deadline: float) -> None:
+        self.roles, self.deadline = roles, deadline
+        self.steps = 0
+        self.latest = deque[Played](maxlen=SHOWN_STEPS)
+        self.breach: Breach | None = None
+        self._numbers = count(1)
+        self.form_cluster()
+
+    def form_cluster(self, replicas: int = 3, first: int = 0) -> None:
+        """Begin with so many replicas, and with this first offset and segment number."""
+        disks = tuple(Disk(Broker(f"b{n + 1}"), 0) for n in range(replicas))
+        topic = OldTopic(NAME, next_offset=first, next_segment=first)
+        self.network = Network(Layout(Settings(disks, replicas), topics=(topic,)), self.roles)
+        self.judge = Judge(self.network)
+
+    def ask(self, operation: Operation, number: int | None = None) -> None:
+        """Make a request, and let all messages arrive."""
+        request = RequestId("p1", next(self._numbers) if number is None else number)
+        self._do(Ask(request, "f1", operation))
+        for _ in range(MOST_MESSAGES):
+            if not self.network.in_flight:
+                return
+            # The newest arrives first, so an answer leaves as soon as the roles allow it.
+            self._do(Deliver(next(reversed(self.network.in_flight))))
+        raise _EndError
+
+    def produce(self, *records: Record, number: int | None = None) -> None:
+        """Produce these records, or else a small one that no other request has."""
+        self.ask(Produce(NAME, records or (Record(b"k", b"%d" % self.steps),)), number)
+
+    def read_and_roll(self, most: int) -> None:
+        """Read from the head, seal it, read again, and write to the next segment."""
+        self.ask(Consume(ROOT, START, most))
+        self.ask(Roll(ROOT))
+        self.ask(Consume(ROOT, START, most))
+        self.produce()
+
+    def _do(self, action: Action) -> None:
+        if time.process_time() > self.deadline:
+            raise _EndError
+        played = self.network.do(action)
+        self.steps += 1
+        self.latest.append(played)
+        for breach in self.judge.observe(played):
+            if breach.invariant in ON_RECORDS:
+                self.breach = breach
+                raise _EndError
+
+
+def _distant_requests(run: Run, distance: int) -> None:
+    # A limit may be written as a modulus, as a mask, or as the first number that is too large.
+    for number in (1, distance - 2, distance - 1, distance, distance + 1):
+        run.produce(number=number)
+
+
+def _high_offsets(run: Run, first: int) -> None:
+    run.form_cluster(first=first)
+    run.produce()
+    run.read_and_roll(FEW)
+
+
+def _long_record(run: Run, size: int) -> None:
+    run.produce(Record(b"k" * size, b"v" * size, ((b"h", b"h" * size),)))
+    run.read_and_roll(FEW)
+
+
+def _many_replicas(run: Run, replicas: int) -> None:
+    run.form_cluster(replicas)
+    run.produce()
+    run.read_and_roll(FEW)
+
+
+def _long_batch(run: Run, records: int) -> None:
+    run.produce(*(Record(b"k", b"%d" % n) for n in range(records)))
+    run.read_and_roll(records)
+
+
+def _many_segments(run: Run, segments: int) -> None:
+    for _ in range(segments):
+        run.produce()
+        run.ask(Roll(ROOT))
+    run.read_and_roll(segments)
+
+
+class Dimension(NamedTuple):
+    """Something that a run makes large."""
+
+    words: str
+    play: Callable[[Run, int], None]
+    most: int | None = None
+    """The largest size that a run can afford."""
+    factor: int = 1
+    """By how much the size has to exceed a constant."""
+
+
+DIMENSIONS = (
+    Dimension("request numbers up to {:,} apart", _distant_requests),
+    Dimension("offsets and segment numbers from {:,} on", _high_offsets),
+    Dimension("a key, a value and a header of {:,} bytes each", _long_record, 70_000_000),
+    # With twice as many replicas, their majority exceeds the constant too.
+    Dimension("{:,} replicas", _many_replicas, 140, factor=2),
+    Dimension("a batch of {:,} records", _long_batch, 140_000),
+    Dimension("{:,} segments in a range", _many_segments, 2_100),
+)
+"""The cheapest come first."""
+
+
+def planned_runs() -> Iterator[tuple[Dimension, int]]:
+    """Yield each dimension with each size that it is tried at."""
+    constants = {abs(number) for _, number in large_constants()}
+    limits = {FEW, *constants, *(1 << each for each in constants if each <= WIDEST)}
+    for dimension in DIMENSIONS:
+        for limit in sorted(limits):
+            # One more would not do: `(*old[-limit:], new)` keeps that many.
+            size = dimension.factor * limit + 2
+            if dimension.most is None or size <= dimension.most:
+                yield dimension, size
+
+
+def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, Any]:
+    """Play the runs up to the first breach. Return a result as JSON: refuted, or else unknown."""
+    started, laws = time.process_time(), []
+    for dimension, size in planned_runs():
+        run = Run(roles, started + timeout)
+        # A role that raises has crashed, which the theorem allows. The proof stays undecided.
+        with suppress(Exception):
+            dimension.play(run, size)
+        if run.breach is not None:
+            laws.append(_refutation(run, run.breach, dimension.words.format(size)))
+            break
+    return {
+        "step": LARGE_RUNS,
+        "shapes": 0,
+        "paths": 0,
+        "seconds": round(time.process_time() - started, 3),
+        "drawing": 0.0,
+        "unknown": None if laws else "no run breaks the theorem",
+        "laws": laws,
+    }
+
+
+def _refutation(run: Run, breach: Breach, sizes: str) -> dict[str, object]:
+    stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[breach.invariant].__doc__ or "")
+    assert stated is not None, "an invariant's docstring begins with its clauses"
+    clause, sentence = stated.groups()
+    numbered = enumerate(run.latest, run.steps - len(run.latest) + 1)
+    steps = [f"{number:,}. {step_text(played)}" for number, played in numbered]
+    return {
+        "law": breach.invariant,
+        "clause": clause,
+        "verdict": "refuted",
+        "paths": 0,
+        "seconds": 0.0,
+        "unknown": None,
+        "refuted": {
+            "label": f"a run with {sizes}: {sentence}",
+            "before": [cut_middle(each, LONGEST_LINE) for each in steps],
+            "changes": [],
+            "after": [cut_middle(breach.harm, LONGEST_LINE)],
+            "excluded_by": [],
+            "picks": {},
+            "values": {},
+        },
+    }
