@@ -28,13 +28,17 @@ LENGTH = "length = Count(end_offset - start)"
 ACCIDENTS = """
 import os, pathlib, signal
 
+def hang():
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])  # the timer that watches rules
+    signal.pause()
+
 def divisor():
     if "ACCIDENTS" not in os.environ:
         return 1
     asked = pathlib.Path(os.environ["ACCIDENTS"])
     if (asked / "hang").exists():
         (asked / "hanging").touch()
-        signal.pause()
+        hang()
     if (asked / "process").exists():
         os.kill(os.getpid(), signal.SIGKILL)
     try:
@@ -42,7 +46,7 @@ def divisor():
     except FileNotFoundError:
         return int(not (asked / "error").exists())
     os.kill(os.getppid(), signal.SIGKILL)
-    signal.pause()
+    hang()
 """
 """A rule calls this. On a worker, a file asks it to kill the worker once, to kill its own process
 every time, to hang, or to make the rule raise."""
@@ -184,10 +188,12 @@ def test_a_rule_that_raises_on_a_worker_is_reported_at_its_line(dask, copy):
     with dask.with_accident("error") as option:
         done = copy.run("check", BROKEN, *option)
 
-    (line,) = done.stderr.splitlines()
+    line, *run = done.stderr.splitlines()
     assert done.returncode == Exit.USAGE
     assert line.startswith(f"malachi-model: {ROLLING}:")
     assert "ZeroDivisionError" in line
+    assert "the error occurs in this step" in "\n".join(run)
+    assert "Traceback" not in done.stderr
 
 
 def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_killed(dask, copy):

@@ -103,7 +103,7 @@ def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one
 
     for listed, code in ((holes, Exit.OK), ((*holes, "closed-head"), Exit.BROKEN)):
         found = (replace(scope, findings=listed),)
-        monkeypatch.setattr(check_run, "scopes_named", lambda *_, found=found: found)
+        monkeypatch.setattr(check_run, "scopes_named", lambda *_, found=found, **__: found)
         ended, report = reported(capsys, "check", scope.name, "--parts=3", "--workers=1")
         assert (ended, report["scopes"][0]["but_for"]) == (code, list(holes))
     assert "closed-head is listed" in report["scopes"][0]["problem"]
