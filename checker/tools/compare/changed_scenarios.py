@@ -52,6 +52,26 @@ def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
     return reference
 
 
+class FallibleBroker:
+    """Wraps a frontend, so that a rule that raises fails the scenario.
+
+    Other commands end at such a rule. Here it is a difference between the two versions.
+    """
+
+    def __init__(self, broker: Any, channel_error: type[Exception]) -> None:  # noqa: ANN401 - of either version
+        self._broker, self._channel_error = broker, channel_error
+
+    def handle(self, message: Message, effect: object) -> object:
+        """Pass a message to the frontend, and return its answer."""
+        try:
+            return self._broker.handle(message, effect)
+        except self._channel_error:
+            raise
+        except Exception as error:
+            said = f"the adapter raised {type(error).__name__}: {error}"
+            raise self._channel_error("error/exit", said) from error
+
+
 class Suite:
     """The conformance scenarios of one version, with that version's test runner and frontend."""
 
@@ -79,7 +99,8 @@ class Suite:
 
     def play(self, scenario: Any, steps: Steps, broker: object) -> "Conversation":  # noqa: ANN401
         """Play the given steps of a scenario against a frontend, and return the conversation."""
-        bench = self._bench(lambda: self._channel(broker), self._limits, keep_lines=True)
+        adapter = FallibleBroker(broker, self.version["ChannelError"])
+        bench = self._bench(lambda: self._channel(adapter), self._limits, keep_lines=True)
         played = bench.play(scenario, steps, "L3")
         return Conversation(played.finding, steps, [message for _, message in played.lines])
 

@@ -46,7 +46,7 @@ MODULES = {
     "_play forget_steps": "model.cluster.stepping world.clients.steps",
     "Bench": "conform.suite_run",
     "Limits": "conform.messages",
-    "InProcess": "conform.channel",
+    "InProcess ChannelError": "conform.channel",
     "reference_adapter OPERATIONS": "conform.serving",
     "faulty_broker_named": "conform.faulty",
     "calls_of": "conform.ways",
