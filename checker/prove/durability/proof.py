@@ -76,7 +76,8 @@ def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules
 def functions_of_reference() -> dict[str, FunctionType]:
     """Return the functions of the reference, by names such as `store.append`."""
     found = {}
-    for name in sorted(each.name for each in iter_modules(reference.__path__)):
+    # The one package among them is the target protocol, which has its own proof.
+    for name in sorted(each.name for each in iter_modules(reference.__path__) if not each.ispkg):
         module = import_module(f"{reference.__name__}.{name}")
         for word, value in vars(module).items():
             function = unwrap(value) if callable(value) else value
