@@ -138,7 +138,7 @@ def check(
     from malachi_model.checker.search.report import making_lasting_objects  # noqa: PLC0415 - help does not wait for it
 
     with making_lasting_objects():
-        from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - as above
+        from malachi_model.checker.commands.core import check_campaigns, check_run  # noqa: PLC0415 - as above
 
     given["workers"] = given["workers"] or cores()
     WATCHDOG.limit(max_seconds)
@@ -196,9 +196,9 @@ def check(
     run.is_brief = form == "text" and not (is_verbose or junit or is_fail_fast)
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
     if not (is_limited or is_documented):
-        level = level or Level.QUICK
-        run.seeds = range(0) if is_target else check_run.seeds_for(level, repairs)
-        run.target_seeds = range(0 if repairs else check_run.TARGET_RUNS[level])
+        run.campaigns = check_campaigns.campaigns_for(
+            level or Level.QUICK, repairs, folder, is_target=is_target
+        )
     chosen = run.claim_share(chosen)
     return search_and_report(run, chosen, shard, junit, markdown)
 

@@ -1,21 +1,21 @@
 """A run of `malachi-model check`: its searches, and the order in which they are reported."""
 
 import math
-import os
 from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
-from itertools import zip_longest
-from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.commands.core import check_report, check_summary
-from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
-from malachi_model.checker.commands.core.check_summary import holes_phrase
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.commands.core import check_report, check_text
+from malachi_model.checker.commands.core.check_campaigns import (  # noqa: F401 - released names
+    RUNS,
+    TARGET_RUNS,
+    seeds_for,
+)
+from malachi_model.checker.commands.core.check_report import detail_lines
+from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import record_counts
@@ -32,7 +32,6 @@ from malachi_model.checker.model.scopes.scopes import (
 from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
-from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
@@ -40,34 +39,23 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
-from malachi_model.checker.support.edits import Edit, edited_definitions
-from malachi_model.checker.support.error_reports import ErrorReport, error_report, show_error
-from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
+from malachi_model.checker.support.edits import edited_definitions
+from malachi_model.checker.support.error_reports import show_error
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
-    from malachi_model.checker.model.sampling.campaign import Sample, Tally
-    from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
-    from malachi_model.checker.report.target_defects import TargetResult
+    from malachi_model.checker.commands.core.random_runs import Playing
+    from malachi_model.checker.model.sampling.campaign import Sample
+    from malachi_model.checker.report.expectations import ExpectedSearch
 
 SCOPES = ALL_SCOPES
 """The scopes from which a check takes those of its level."""
-RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
-"""How many random runs a check of each level plays."""
-TARGET_RUNS = {Level.QUICK: 1_500, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
-"""The same for the target protocol."""
 TARGET_SOURCES = ("reference/target/", "checker/model/network/")
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
-VERDICTS = {
-    Exit.OK: "holds",
-    Exit.UNDETERMINED: "undetermined",
-    Exit.UNFINISHED: "unfinished",
-    Exit.NOTHING: "undetermined",
-}
 
 
 def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
@@ -107,11 +95,6 @@ def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
     if scope is None:
         raise CommandError(no_such_scope(name))
     return [scope]
-
-
-def seeds_for(level: Level, repairs: Collection[str]) -> range:
-    """Return the seeds of a check's random runs; none if only some repairs are asked for."""
-    return range(0 if 0 < len(repairs) < len(REPAIRS) else RUNS[level])
 
 
 def of_protocol(
@@ -191,127 +174,8 @@ def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -
 
 
 @dataclass(slots=True)
-class CheckRun:
-    """One run of `check`: its settings, its searches and their results so far."""
-
-    form: Format
-    given: dict[str, Any]
-    """The search options from the command line."""
-    max_states: int | None
-    max_seconds: float | None
-    folder: Path | None = None
-    """The folder to which counterexamples are written, if any."""
-    is_audited: bool = False
-    most_traces: int = 1
-    """The maximum number of shortest counterexamples to show."""
-    is_verbose: bool = False
-    """Whether to print a row for each scope.
-
-    For a scope that the user named, each invariant, goal and bound is printed too.
-    """
-    is_recording: bool = False
-    is_cached: bool = True
-    has_records: bool = False
-    """Whether defects and findings are searched too."""
-    is_brief: bool = False
-    """Whether to skip the searches of defects and findings once an invariant is broken."""
-    is_fail_fast: bool = False
-    """Whether to stop at the first broken invariant."""
-    seeds: range = range(0)
-    """The seeds of the random runs, which end as soon as an invariant is broken."""
-    tallies: "dict[int, Tally]" = field(default_factory=dict)
-    """The results of the samples of random runs that have ended, by their indices."""
-    sampled: "Sampled | None" = None
-    target_seeds: range = range(0)
-    target_tallies: "dict[int, Tally]" = field(default_factory=dict)
-    target_sampled: "TargetSampled | None" = None
-    """Like the three fields before them, which are about the repaired protocol."""
-    failed_run: tuple[Scope, Report] | None = None
-    """The scope that consists of the shrunk failing run, and its report."""
-    is_violation_shown: bool = False
-    searches: Searches = field(default_factory=Searches)
-    is_named: bool = False
-    """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
-    seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
-    expected: "DefectsAndFindings | None" = None
-    target_defects: "Sequence[TargetResult]" = ()
-    ahead: dict[str, Report] = field(default_factory=dict)
-    """The reports of the scopes that were already searched in parallel, by scope name."""
-    overgrown: set[str] = field(default_factory=set)
-    """The scopes whose search was put off, because they grew far past their recorded sizes."""
-    reports: list[tuple[Scope, Report]] = field(default_factory=list)
-    exits: list[Exit] = field(default_factory=list)
-    error: ErrorReport | None = None
-    """The error that ended the check, if any."""
-    edited: list[Edit] | None = None
-    """The result of `suspected_edits`, once it is known."""
-
-    @property
-    def verdict(self) -> str:
-        """The verdict of all searches together."""
-        if self.error is not None and Exit.BROKEN not in self.exits:
-            return "unfinished"
-        return VERDICTS.get(worst(self.exits), "broken")
-
-    @property
-    def invariants(self) -> int:
-        """The number of invariants whose precondition held in at least one scope."""
-        return len(
-            {name for _, report in self.reports for name in check_report.applied_invariants(report)}
-        )
-
-    @property
-    def display_verdict(self) -> str:
-        """The verdict for display: `changed` if no invariant broke, but recorded results differ."""
-        is_broken = any(report.trace for _, report in self.reports) or any(
-            each.complaints for each in self.seen.values()
-        )
-        return "changed" if worst(self.exits) is Exit.BROKEN and not is_broken else self.verdict
-
-    @property
-    def is_broken(self) -> bool:
-        """Whether a search or a random run has broken an invariant so far."""
-        reports = (*self.ahead.values(), *(report for _, report in self.reports))
-        return self.failed_run is not None or any(each.trace for each in reports)
-
-    @property
-    def can_use_cache(self) -> bool:
-        """Whether cached reports can be used, because no option changes how scopes are searched."""
-        asked = [value for name, value in self.given.items() if name != "workers"]
-        return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
-
-    def suspected_edits(self) -> list[Edit]:
-        """Return the edits that may have made the check fail, the most likely first."""
-        if self.edited is None:
-            has_failed = Exit.BROKEN in self.exits or bool(self.error and self.error.rule)
-            self.edited = check_report.suspected_edits(self.reports) if has_failed else []
-        return self.edited
-
-    def note_error(self, error: BaseException) -> ErrorReport:
-        """Store and return the report of an error that ends the check."""
-        self.error = error_report(error)
-        self.exits.append(self.error.code)
-        return self.error
-
-    def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
-        """Return, by kind, the scopes, defects, findings and random runs that have no result."""
-        done = {scope.name for scope, _ in self.reports}
-        found = {"scopes": [each.name for each in scopes if each.name not in done]}
-        records = self.records()
-        for kind in ("defect", "finding"):
-            caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
-            names = (each.name for each in records if each.kind == kind)
-            done = {each.record.name for each in caught}
-            found[f"{kind}s"] = [each for each in names if each not in done]
-        found["random runs"] = [
-            f"{len(seeds) - sampled.tally.runs} seeds{of}"
-            for sampled, seeds, of in (
-                (self.sampled, self.seeds, ""),
-                (self.target_sampled, self.target_seeds, " of the target"),
-            )
-            if sampled and not sampled.is_complete and sampled.tally.failing is None
-        ]
-        return {kind: names for kind, names in found.items() if names}
+class CheckRun(CheckState):
+    """One run of `check`: it does the searches and the random runs, and reports them."""
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Return this run's share of the scopes: all of them, unless a subclass splits the work."""
@@ -321,14 +185,6 @@ class CheckRun:
         """Return the small scopes that are worth searching side by side in worker processes."""
         moderate = [each for each in scopes if each.is_moderate and self.can_use_cache]
         return moderate if len(moderate) > 1 else []
-
-    def records(self) -> "list[ExpectedSearch]":
-        """Return the defects and findings whose recorded results this run must confirm."""
-        if not self.has_records:
-            return []
-        from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
-
-        return expected_records()
 
     def run_searches(
         self,
@@ -353,7 +209,7 @@ class CheckRun:
         What can break an invariant comes first, and what only explains a changed size last.
         """
         records = self.records()
-        samples = self.samples() if scopes or records else []
+        samples = self.campaigns.samples() if scopes or records else []
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
             playing = self.remote_player()
             self.search_in_parallel(self.parallel_scopes(scopes), [] if playing else samples)
@@ -361,16 +217,16 @@ class CheckRun:
                 scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
             is_done = all(self.check_scope(each) for each in scopes if self.should_check(each))
             if samples and not any(report.trace for _, report in self.reports):
-                self.finish_random_runs(samples, playing)
+                self.finish_random_runs(playing)
             else:
-                self.sampled = self.target_sampled = None
+                self.campaigns.drop_results()
             if self.is_recording:
                 self.record_results()
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
             if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
                 self.search_records(records)
             # Of several shards, the one with the first random run of the target plays its defects.
-            is_due = 0 in self.target_seeds and not self.is_recording
+            is_due = self.campaigns.has_first_target_run and not self.is_recording
             if is_due and is_done and not (self.is_broken or REQUEST.is_made):
                 self.play_target_defects()
             self.require_evidence(scopes)
@@ -412,7 +268,7 @@ class CheckRun:
         with closing(self.run_searches(scopes, samples=samples)) as answers:
             for done, (at, result) in enumerate(answers, 1):
                 if at >= len(scopes):
-                    self.note_sample(samples[at - len(scopes)], result)
+                    self.campaigns.note(samples[at - len(scopes)], result)
                 elif result.stopped_by == "max_states" and self.max_states is None:
                     self.overgrown.add(scopes[at].name)
                 else:
@@ -420,7 +276,7 @@ class CheckRun:
                 if not self.is_broken:
                     continue
                 if done < len(scopes) + len(samples):
-                    self.show_first_violation(self.failed_run or (scopes[at], result))
+                    self.show_first_violation(self.campaigns.failed_run or (scopes[at], result))
                 if samples or self.is_fail_fast:
                     return
 
@@ -451,75 +307,16 @@ class CheckRun:
         self.target_defects = [play_defect(each) for each in TARGET_DEFECTS]
         self.exits.extend(Exit.BROKEN for each in self.target_defects if each.problem)
 
-    def samples(self) -> "list[Sample]":
-        """Return this check's random runs in batches, those of the two protocols in turn."""
-        if not (self.seeds or self.target_seeds):
-            return []
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        repaired = random_runs.make_samples(random_runs.REPAIRED, self.seeds)
-        target = random_runs.make_samples(random_runs.TARGET, self.target_seeds)
-        return [each for pair in zip_longest(repaired, target) for each in pair if each]
-
-    def note_sample(self, sample: "Sample", tally: "Tally") -> None:
-        """Store the result of a batch of runs with those of its protocol."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        seeds = self.target_seeds if sample.target else self.seeds
-        index = seeds.index(sample.seeds[0]) // random_runs.SAMPLE
-        if sample.target is None:
-            self.record_tally(index, tally)
-            return
-        self.target_tallies[index] = tally
-        if random_runs.is_failure_settled(self.target_tallies):
-            self.judge_target_runs(random_runs.sum_tallies(self.target_tallies))
-
-    def record_tally(self, index: int, tally: "Tally") -> None:
-        """Store the result of a batch of runs; once the first failing run is known, shrink it."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        self.tallies[index] = tally
-        if random_runs.is_failure_settled(self.tallies):
-            self.judge_random_runs(random_runs.sum_tallies(self.tallies))
-
-    def judge_random_runs(self, tally: "Tally") -> "Sampled":
-        """Store and return the random runs' result; shrink any failure and confirm it by search."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        sampled = random_runs.Sampled(random_runs.REPAIRED, tally, tally.runs == len(self.seeds))
-        if (failure := sampled.shrink_failure()) is not None:
-            self.failed_run = failure, sampled.confirm(failure, self.folder)
-        self.sampled = sampled
-        return sampled
-
-    def judge_target_runs(self, tally: "Tally") -> None:
-        """Store the result of the target's random runs, and shrink any failure."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        is_complete = tally.runs == len(self.target_seeds)
-        self.target_sampled = random_runs.TargetSampled(random_runs.TARGET, tally, is_complete)
-        self.failed_run = self.failed_run or self.target_sampled.failure_as_scope()
-
-    def finish_random_runs(self, samples: "Sequence[Sample]", playing: "Playing | None") -> None:
+    def finish_random_runs(self, playing: "Playing | None") -> None:
         """Add the result of the random runs to the check. With `playing`, play them first."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-        def total(own: "Sequence[Sample]", ended: "Mapping[int, Tally]") -> "Tally":
-            if playing is None or REQUEST.is_made or self.failed_run is not None:
-                return random_runs.sum_tallies(ended)
-            return random_runs.play_all(own, playing)
-
-        if self.seeds and self.sampled is None:
-            self.judge_random_runs(total([it for it in samples if not it.target], self.tallies))
-        if self.target_seeds and self.target_sampled is None:
-            self.judge_target_runs(total([it for it in samples if it.target], self.target_tallies))
-        if self.failed_run is not None:
+        self.campaigns.finish(playing)
+        if (failed := self.campaigns.failed_run) is not None:
             self.exits.append(Exit.BROKEN)
-            self.reports.append(self.failed_run)
-            self.seen[self.failed_run[0].name] = check_report.ExtraAnalyses()
-            if self.failed_run[0].is_target:
-                self.save_counterexamples(*self.failed_run)
-        elif not all(it.is_complete for it in (self.sampled, self.target_sampled) if it):
+            self.reports.append(failed)
+            self.seen[failed[0].name] = check_report.ExtraAnalyses()
+            if failed[0].is_target:
+                self.save_counterexamples(*failed)
+        elif not all(each.is_complete for each in self.campaigns.results):
             self.exits.append(Exit.UNFINISHED)
 
     def remote_player(self) -> "Playing | None":
@@ -617,7 +414,7 @@ class CheckRun:
                 size = Size(report.states, report.transitions, report.depth)
                 self.reports[at] = replace(scope, size=size), report
                 record_counts(*self.reports[at])
-            if self.failed_run is None or scope is not self.failed_run[0]:
+            if self.campaigns.failed_run is None or scope is not self.campaigns.failed_run[0]:
                 self.conclude_scope(*self.reports[at])
 
     def prints_at_once(self, _scope: Scope) -> bool:
@@ -707,10 +504,7 @@ class CheckRun:
 
     def extra_json(self) -> dict[str, object]:
         """Return the JSON fields for defects, findings and random runs, as far as they ran."""
-        results = (self.expected, self.sampled)
-        content = {key: value for it in results if it for key, value in it.as_json().items()}
-        if self.target_sampled is not None:
-            content["target_sampled"] = self.target_sampled.as_json()["sampled"]
+        content = (self.expected.as_json() if self.expected else {}) | self.campaigns.as_json()
         if self.target_defects:
             content["target_defects"] = [it.as_json(has_trace=False) for it in self.target_defects]
         return content
@@ -719,89 +513,9 @@ class CheckRun:
         """Yield the warnings to print after the verdict. Only a run with `--shard` has any."""
         yield from ()
 
-    def scope_lines(self) -> Iterator[str]:
-        """Yield the report lines about individual scopes, for a run that has not printed them yet.
-
-        They include the differences from recorded results, and the searches without a verdict.
-        """
-        if self.is_verbose:
-            yield from check_report.table_rows(self.reports)
-        for scope, report in self.reports:
-            seen = self.seen[scope.name]
-            if seen.complaints or seen.traces or seen.parts:
-                yield from detail_lines(scope, report, seen, is_verbose=False)
-        yield from recorded_change_lines(self.reports, self.expected, is_whole=self.is_verbose)
-        yield from (f"changed: {each.problem}" for each in self.target_defects if each.problem)
-        yield from self.difference_lines()
-        yield from check_summary.undecided_lines(self.reports)
-
-    def difference_lines(self) -> Iterator[str]:
-        """Yield the lines that show the new and missing states of a resized scope, if any."""
-        for seen in self.seen.values():
-            yield from ("", *seen.difference, "") if seen.difference else ()
-
-    def totals_line(self) -> str:
-        """Return the line with the verdict, and the numbers of scopes, states and invariants."""
-        totals = [counted(len(self.reports), "scope")]
-        totals += [counted(sum(report.states for _, report in self.reports), "state")]
-        totals += [counted(self.invariants, "invariant")]
-        word = self.display_verdict + (
-            holes_phrase(self.reports, self.expected) if self.display_verdict == "holds" else ""
-        )
-        return f"{word}: {'searched ' * (self.verdict == 'broken')}{', '.join(totals)}"
-
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """Yield the text report. It ends with the verdict, or with the invariant that broke."""
-        unsearched = self.unsearched(skipped)
-        is_cut_short = self.is_brief and self.expected is None and self.display_verdict == "broken"
-        if os.environ.get("GITHUB_ACTIONS") == "true":
-            # Imported for a CI alone: what it needs takes a quarter of a second.
-            from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
-
-            left = {} if is_cut_short and not skipped else unsearched
-            yield from annotations(self.reports, left, self.suspected_edits())
-        yield from self.difference_lines() if self.is_named else self.scope_lines()
-        has_rows = self.is_named or self.is_verbose
-        if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
-            yield f"mode {mode_in_words('authoritative')}"
-        if self.is_verbose and self.target_sampled:
-            yield from self.target_sampled.race_lines()
-        sampled = [line for it in (self.sampled, self.target_sampled) if it for line in it.lines()]
-        yield from () if self.verdict == "holds" else sampled
-        if self.verdict == "holds":
-            if caught := len(self.target_defects):
-                sampled.append(f"Seeded defects of the target: {caught} of {caught} caught.")
-            yield from check_summary.passed_lines(self.reports, self.expected, sampled)
-            yield from (
-                () if has_rows else ("A row for each scope:         malachi-model check -v", "")
-            )
-        elif self.display_verdict == "changed" and any(
-            check_report.size_mismatch(*each) for each in self.reports
-        ):
-            from malachi_model.checker.model.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
-
-            names = [scope.name for scope, _ in self.reports if self.is_named]
-            command = " ".join(["malachi-model check", *names, "--record"])
-            yield from unread_field_lines()
-            yield f"If that is meant, record the sizes: {command}"
-        yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
-        told = {"scopes"} if has_rows else set()
-        told |= {"defects", "findings"} if is_cut_short else set()
-        yield from check_summary.not_searched_lines(
-            {kind: unsearched[kind] for kind in unsearched if kind not in told}
-        )
-        if self.has_records and is_cut_short:
-            yield "defects and findings: not searched while an invariant is broken; -v does it"
-        for scope, _ in self.reports[:1]:
-            yield from (f"not judged: {law}" for law in scope.without)
-        if self.display_verdict == "changed":
-            yield from check_report.edit_lines(self.suspected_edits())
-        yield self.totals_line()
-        yield from self.notices()
-        is_alone = self.is_named and len(self.reports) == 1
-        yield from check_report.failure_lines(
-            self.reports, is_whole=is_alone and not self.is_verbose
-        )
+        """Yield the text report."""
+        return check_text.report_lines(self, skipped, self.notices())
 
 
 class SymbolicRun(CheckRun):

@@ -198,8 +198,7 @@ class SharedRun(check_run.CheckRun):
         for name, part in own:
             if part is not None:
                 self.split.setdefault(name, []).append(part)
-        self.seeds = self.seeds[self.shard.number - 1 :: self.shard.total]
-        self.target_seeds = self.target_seeds[self.shard.number - 1 :: self.shard.total]
+        self.campaigns.keep_share(self.shard)
         names = {name for name, _ in own}
         self.own_records = [each for each in records if each.job.batch in names]
         return tuple(each for each in scopes if each.name in names)

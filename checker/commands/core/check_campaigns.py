@@ -1,0 +1,189 @@
+"""The random runs of `check`: one campaign for each protocol, and their results so far.
+
+`random_runs` is slow to import, so only a check that has a campaign imports it.
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.shards import Shard
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
+    from malachi_model.checker.model.sampling.campaign import (
+        Protocol,
+        Sample,
+        Tally,
+        TargetProtocol,
+    )
+
+RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+"""How many random runs a check of each level plays."""
+TARGET_RUNS = {Level.QUICK: 1_500, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
+"""The same for the target protocol."""
+
+
+@dataclass(slots=True)
+class Campaign:
+    """The random runs of one protocol. They end as soon as an invariant is broken."""
+
+    protocol: "Protocol | TargetProtocol"
+    seeds: range
+    json_field: str
+    """The field of the JSON report that holds the result."""
+    suffix: str = ""
+    """The words after a number of seeds that name the protocol, such as ` of the target`."""
+    is_target: bool = False
+    tallies: "dict[int, Tally]" = field(default_factory=dict)
+    """The results of the samples that have ended, by their indices."""
+    sampled: "Sampled | TargetSampled | None" = None
+    """The result of all runs, once it is known."""
+    failed_run: tuple[Scope, Report] | None = None
+    """The scope that consists of the shrunk failing run, and its report."""
+
+    def samples(self) -> "list[Sample]":
+        """Return the runs in batches."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        return random_runs.make_samples(self.protocol, self.seeds)
+
+    def owns(self, sample: "Sample") -> bool:
+        """Return whether a batch of runs is one of this campaign's protocol."""
+        return sample == self.protocol.sample(sample.seeds, sample.deadline)
+
+    def judge(self, tally: "Tally", folder: Path | None, *, shrinks: bool) -> None:
+        """Store the result of all runs. With `shrinks`, shrink any failure and confirm it."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.sampling.campaign import TargetProtocol  # noqa: PLC0415 - as above
+
+        is_complete = tally.runs == len(self.seeds)
+        if isinstance(self.protocol, TargetProtocol):
+            self.sampled = random_runs.TargetSampled(self.protocol, tally, is_complete)
+            self.failed_run = self.sampled.failure_as_scope() if shrinks else None
+            return
+        sampled = random_runs.Sampled(self.protocol, tally, is_complete)
+        if shrinks and (failure := sampled.shrink_failure()) is not None:
+            self.failed_run = failure, sampled.confirm(failure, folder)
+        self.sampled = sampled
+
+
+@dataclass(slots=True)
+class Campaigns:
+    """All campaigns of one check. Of two that fail, the earlier one's run is shown."""
+
+    campaigns: list[Campaign] = field(default_factory=list)
+    folder: Path | None = None
+    """The folder to which a failing run is written, if any."""
+
+    @property
+    def failed_run(self) -> tuple[Scope, Report] | None:
+        """The scope that consists of the shrunk failing run, and its report."""
+        return next((each.failed_run for each in self.campaigns if each.failed_run), None)
+
+    @property
+    def results(self) -> "list[Sampled | TargetSampled]":
+        """The results of the campaigns that have ended."""
+        return [each.sampled for each in self.campaigns if each.sampled]
+
+    @property
+    def has_first_target_run(self) -> bool:
+        """Whether the target's seed 0 is played here, and not by another shard."""
+        return any(each.is_target and 0 in each.seeds for each in self.campaigns)
+
+    def keep_share(self, shard: Shard) -> None:
+        """Drop the seeds that the other shards play."""
+        for each in self.campaigns:
+            each.seeds = each.seeds[shard.number - 1 :: shard.total]
+        self.campaigns = [each for each in self.campaigns if each.seeds]
+
+    def samples(self) -> "list[Sample]":
+        """Return all random runs in batches, those of the protocols in turn."""
+        turns = zip_longest(*(each.samples() for each in self.campaigns))
+        return [sample for turn in turns for sample in turn if sample]
+
+    def note(self, sample: "Sample", tally: "Tally") -> None:
+        """Store the result of a batch of runs; once the first failing run is known, shrink it."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        campaign = next(each for each in self.campaigns if each.owns(sample))
+        campaign.tallies[campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE] = tally
+        if random_runs.is_failure_settled(campaign.tallies):
+            self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
+
+    def finish(self, playing: "Playing | None") -> None:
+        """Judge each campaign that has no result yet. With `playing`, play its runs first."""
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        for campaign in self.campaigns:
+            if campaign.sampled is not None:
+                continue
+            if playing is None or REQUEST.is_made or self.failed_run is not None:
+                self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
+            else:
+                self._judge(campaign, random_runs.play_all(campaign.samples(), playing))
+
+    def _judge(self, campaign: Campaign, tally: "Tally") -> None:
+        earlier = self.campaigns[: self.campaigns.index(campaign)]
+        campaign.judge(tally, self.folder, shrinks=not any(each.failed_run for each in earlier))
+
+    def drop_results(self) -> None:
+        """Leave the random runs out of the report, as when a scope has a counterexample."""
+        for each in self.campaigns:
+            each.sampled = None
+
+    def unplayed(self) -> list[str]:
+        """Return a phrase such as `20 seeds` for each campaign that ended early without failing."""
+        return [
+            f"{len(each.seeds) - sampled.tally.runs} seeds{each.suffix}"
+            for each in self.campaigns
+            if (sampled := each.sampled)
+            and not sampled.is_complete
+            and sampled.tally.failing is None
+        ]
+
+    def lines(self) -> list[str]:
+        """Return how many runs of each protocol were played, and whether one broke an invariant."""
+        return [line for each in self.results for line in each.lines()]
+
+    def race_lines(self) -> Iterator[str]:
+        """Yield the table of the races that the target's runs reached, if it has a result."""
+        for each in self.results:
+            from malachi_model.checker.commands.core.random_runs import TargetSampled  # noqa: PLC0415 - slow to import
+
+            if isinstance(each, TargetSampled):
+                yield from each.race_lines()
+
+    def as_json(self) -> dict[str, object]:
+        """Return the JSON field of each campaign that has a result."""
+        return {
+            each.json_field: each.sampled.as_json()["sampled"]
+            for each in self.campaigns
+            if each.sampled
+        }
+
+
+def seeds_for(level: Level, repairs: Collection[str]) -> range:
+    """Return the seeds of a check's random runs; none if only some repairs are asked for."""
+    return range(0 if 0 < len(repairs) < len(REPAIRS) else RUNS[level])
+
+
+def campaigns_for(
+    level: Level, repairs: Collection[str], folder: Path | None, *, is_target: bool
+) -> Campaigns:
+    """Return the campaigns of a check; `repairs` or `is_target` chooses one protocol."""
+    from malachi_model.checker.commands.core.random_runs import REPAIRED, TARGET  # noqa: PLC0415 - slow to import
+
+    repaired_seeds = range(0) if is_target else seeds_for(level, repairs)
+    target_seeds = range(0 if repairs else TARGET_RUNS[level])
+    campaigns = [
+        Campaign(REPAIRED, repaired_seeds, "sampled"),
+        Campaign(TARGET, target_seeds, "target_sampled", " of the target", is_target=True),
+    ]
+    return Campaigns([each for each in campaigns if each.seeds], folder)

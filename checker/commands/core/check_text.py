@@ -1,0 +1,103 @@
+"""The text that `check` prints after its last search."""
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+
+from malachi_model.checker.commands.core import check_report, check_summary
+from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
+from malachi_model.checker.commands.core.check_state import CheckState
+from malachi_model.checker.commands.core.check_summary import holes_phrase
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.modes import mode_in_words
+from malachi_model.checker.support.wording import counted
+
+
+def report_lines(
+    run: CheckState, skipped: Sequence[Scope], notices: Iterable[str]
+) -> Iterator[str]:
+    """Yield the text report. It ends with the verdict, or with the invariant that broke.
+
+    The `notices` come right after the verdict.
+    """
+    unsearched = run.unsearched(skipped)
+    is_cut_short = run.is_brief and run.expected is None and run.display_verdict == "broken"
+    if os.environ.get("GITHUB_ACTIONS") == "true":
+        # Imported for a CI alone: what it needs takes a quarter of a second.
+        from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
+
+        left = {} if is_cut_short and not skipped else unsearched
+        yield from annotations(run.reports, left, run.suspected_edits())
+    yield from _difference_lines(run) if run.is_named else _scope_lines(run)
+    has_rows = run.is_named or run.is_verbose
+    if has_rows and any(scope.mode == "authoritative" for scope, _ in run.reports):
+        yield f"mode {mode_in_words('authoritative')}"
+    if run.is_verbose:
+        yield from run.campaigns.race_lines()
+    sampled = run.campaigns.lines()
+    yield from () if run.verdict == "holds" else sampled
+    if run.verdict == "holds":
+        if caught := len(run.target_defects):
+            sampled.append(f"Seeded defects of the target: {caught} of {caught} caught.")
+        yield from check_summary.passed_lines(run.reports, run.expected, sampled)
+        yield from (
+            () if has_rows else ("A row for each scope:         malachi-model check -v", "")
+        )
+    elif run.display_verdict == "changed" and any(
+        check_report.size_mismatch(*each) for each in run.reports
+    ):
+        from malachi_model.checker.model.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
+
+        names = [scope.name for scope, _ in run.reports if run.is_named]
+        command = " ".join(["malachi-model check", *names, "--record"])
+        yield from unread_field_lines()
+        yield f"If that is meant, record the sizes: {command}"
+    yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
+    told = {"scopes"} if has_rows else set()
+    told |= {"defects", "findings"} if is_cut_short else set()
+    yield from check_summary.not_searched_lines(
+        {kind: unsearched[kind] for kind in unsearched if kind not in told}
+    )
+    if run.has_records and is_cut_short:
+        yield "defects and findings: not searched while an invariant is broken; -v does it"
+    for scope, _ in run.reports[:1]:
+        yield from (f"not judged: {law}" for law in scope.without)
+    if run.display_verdict == "changed":
+        yield from check_report.edit_lines(run.suspected_edits())
+    yield _totals_line(run)
+    yield from notices
+    is_alone = run.is_named and len(run.reports) == 1
+    yield from check_report.failure_lines(run.reports, is_whole=is_alone and not run.is_verbose)
+
+
+def _scope_lines(run: CheckState) -> Iterator[str]:
+    """Yield the report lines about individual scopes, for a run that has not printed them yet.
+
+    They include the differences from recorded results, and the searches without a verdict.
+    """
+    if run.is_verbose:
+        yield from check_report.table_rows(run.reports)
+    for scope, report in run.reports:
+        seen = run.seen[scope.name]
+        if seen.complaints or seen.traces or seen.parts:
+            yield from detail_lines(scope, report, seen, is_verbose=False)
+    yield from recorded_change_lines(run.reports, run.expected, is_whole=run.is_verbose)
+    yield from (f"changed: {each.problem}" for each in run.target_defects if each.problem)
+    yield from _difference_lines(run)
+    yield from check_summary.undecided_lines(run.reports)
+
+
+def _difference_lines(run: CheckState) -> Iterator[str]:
+    """Yield the lines that show the new and missing states of a resized scope, if any."""
+    for seen in run.seen.values():
+        yield from ("", *seen.difference, "") if seen.difference else ()
+
+
+def _totals_line(run: CheckState) -> str:
+    """Return the line with the verdict, and the numbers of scopes, states and invariants."""
+    totals = [counted(len(run.reports), "scope")]
+    totals += [counted(sum(report.states for _, report in run.reports), "state")]
+    totals += [counted(run.invariants, "invariant")]
+    word = run.display_verdict + (
+        holes_phrase(run.reports, run.expected) if run.display_verdict == "holds" else ""
+    )
+    return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}"
