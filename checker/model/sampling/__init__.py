@@ -2,5 +2,6 @@
 
 `drawing` makes a run from a seed, while `player` executes and judges it. `shrinking` shortens a run
 that fails, and `campaign` plays many and counts what they reached. A run is a script with `steps`,
-so a failure is searched, shown and saved like that of any scope.
+so a failure is searched, shown and saved like that of any scope. `paths` makes such a run from a
+path of a search.
 """

@@ -1,0 +1,165 @@
+"""Turns a path of a search of the cluster into a script with `steps`, which a `Player` replays.
+
+A search knows a message by its content, and a fault by its number in the step. A script knows a
+message by its act, and a fault by its phrase. So a script also runs on other rules than the path's.
+The path's own audit becomes ordinary steps, and the audit of a random run comes after them.
+"""
+
+import re
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from string import ascii_lowercase
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.judging import JudgedRule
+from malachi_model.checker.model.cluster.model import tasks_in
+from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
+from malachi_model.checker.model.cluster.scripts import LINE
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.space import Doing
+from malachi_model.checker.model.cluster.state import STALE, Task
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.search.model import Model, Step
+from malachi_model.checker.search.report import Trace
+
+Transition = tuple[Step, Mapping[str, Hashable], str]
+"""A step of a model, the state before it, and the label of its outcome."""
+PRODUCED = re.compile(r"(?<= produces )[a-z]+[0-9_-](?: [a-z]+[0-9_-])*")
+"""Matches the names of the records in a script line."""
+OF_THE_AUDIT = "xyz"
+"""The first letters of the records that the final audit produces."""
+
+
+def script_of_trace(script: Script, model: Model, trace: Trace) -> Script | None:
+    """Return the run of a counterexample of `model`, which was built from `script`."""
+    return script_of_path(script, transitions_of(model, trace))
+
+
+def transitions_of(model: Model, trace: Trace) -> Iterator[Transition]:
+    """Yield each transition of a counterexample."""
+    steps, before = {each.name: each for each in model.steps}, trace.initial
+    for move in trace.moves:
+        yield steps[move.step], before, move.label
+        before = move.parts
+
+
+def script_of_path(script: Script, path: Iterable[Transition]) -> Script | None:
+    """Return the run of a path from the initial state of a model that was built from `script`."""
+    path = list(path)
+    if not (path and isinstance(rule := path[0][0].rule, JudgedRule)):
+        return None
+    tasks = [(task, fault_at) for each in path for _, _, task, fault_at in tasks_in(*each)]
+    return script_of_tasks(script, rule.space.stepper.rules, tasks)
+
+
+def script_of_tasks(script: Script, rules: Rules, tasks: Iterable[Doing]) -> Script | None:
+    """Return the run that does these tasks, as `Space.tasks_of_move` gives them, in this order.
+
+    Each of its steps breaks the same invariants as its task. None if steps cannot say the same, as
+    when a fault hits the second of two like messages of an atomic act.
+    """
+    cluster = replace(script, first=(), together=(), last=Script().last, acts=0, anytime=())
+    follower = _Follower(cluster, rules)
+    steps, verdicts = [], []
+    for task, fault_at in tasks:
+        if (step := follower.follow(task, fault_at)) is None:
+            return None
+        steps.append(step)
+        verdicts.append(follower.broken)
+    run = replace(cluster, steps=tuple(map(str, steps)), unreliable=())
+    if not steps or (follower.has_drawn and _end_of(run, rules) != _state_of(follower)):
+        return None
+    renamed = _without_names_of_the_audit(run)
+    if renamed != run and (renamed is None or _verdicts_of(renamed, rules) != verdicts):
+        return None
+    return renamed
+
+
+class _Follower(Player):
+    """A player that runs the tasks of a search, and says each as a step."""
+
+    def __init__(self, script: Script, rules: Rules) -> None:
+        super().__init__(script, rules)
+        self._acts = 0
+        self.has_drawn = False
+        """Whether a fault has hit that no script line asked for."""
+
+    def follow(self, task: Task, fault_at: int | None) -> RunStep | None:
+        """Run a task, and return its step; None if it is a message that is not under way."""
+        step = self._step_of_act(task) if task.words else self._step_of_message(task)
+        if step is None:
+            return None
+        self.chances, self.fault_at = 0, fault_at
+        self.play(step)
+        faults = self.played[-1].step.faults
+        return step._replace(faults=tuple(each for each in faults if each not in self.scripted))
+
+    def _step_of_act(self, task: Task) -> RunStep:
+        said = LINE.fullmatch(task.words)
+        assert said is not None, "an act has a script line"
+        self._acts += 1
+        line = said["act"] + " at once" * task.is_whole + (said["wrong"] or "")
+        return RunStep(self._acts, line, 1, tuple(task.fault.split(" and ")) if task.fault else ())
+
+    def _step_of_message(self, task: Task) -> RunStep | None:
+        for at, each in enumerate(self.messages):
+            if self._as_in_a_search(each) == task:
+                place = sum(other.words == each.words for other in self.messages[: at + 1])
+                return parse_step(each.words)._replace(message=place)
+        return None
+
+    def _as_in_a_search(self, message: Task) -> Task:
+        """Return a message without its act, and with no count of its sender's restarts."""
+        if message.incarnation is None:
+            return message._replace(words="")
+        is_current = message.incarnation == self.surroundings.incarnations.get(message.front, 0)
+        return message._replace(words="", incarnation=0 if is_current else STALE)
+
+    def is_fault_chosen(self, _kind: str) -> bool:
+        """Return whether this is the point `fault_at`, and note the fault's phrase if so."""
+        self.chances += 1
+        if self.chances != self.fault_at:
+            return False
+        self._drawn.append(self.last_fault_phrase())
+        self.has_drawn = True
+        return True
+
+
+def _state_of(player: Player) -> tuple[object, ...]:
+    return player.parts, player.history, player.messages, player.broken
+
+
+def _end_of(run: Script, rules: Rules) -> tuple[object, ...]:
+    """Return the state after a run's steps."""
+    player = Player(run, rules)
+    for line in run.steps:
+        player.play(parse_step(line))
+    return _state_of(player)
+
+
+def _verdicts_of(run: Script, rules: Rules) -> list[frozenset[str]]:
+    """Return the invariants that each of a run's steps breaks."""
+    player, verdicts = Player(run, rules), []
+    for line in run.steps:
+        player.play(parse_step(line))
+        verdicts.append(player.broken)
+    return verdicts
+
+
+def _without_names_of_the_audit(run: Script) -> Script | None:
+    """Give other first letters to records that the final audit could produce again.
+
+    A name keeps its length, which is a part of the record's size. None if no letter is left.
+    """
+    names = (name for line in run.steps for it in PRODUCED.findall(line) for name in it.split())
+    used = {name[0] for name in names}
+    taken = sorted(used.intersection(OF_THE_AUDIT))
+    free = [each for each in ascii_lowercase if each not in used and each not in OF_THE_AUDIT]
+    if len(free) < len(taken):
+        return None
+    letters = dict(zip(taken, free[len(free) - len(taken) :], strict=True))
+
+    def renamed(found: re.Match[str]) -> str:
+        return " ".join(letters.get(name[0], name[0]) + name[1:] for name in found[0].split())
+
+    return replace(run, steps=tuple(PRODUCED.sub(renamed, line) for line in run.steps))
