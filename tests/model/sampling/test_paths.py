@@ -39,7 +39,7 @@ def replayed(run, rules):
 
 def random_path(space, seed):
     """Return the tasks of a random path, its last state, and what its last step breaks."""
-    dice, state, tasks, broken = Random(seed), space.first, [], frozenset()  # noqa: S311
+    dice, state, tasks, broken = Random(seed), space.first, [], frozenset()
     while not broken and (moves := [it for it in space.moves(state) if it[1] != state]):
         move = dice.choice(moves)
         tasks += space.tasks_of_move(state, move)
