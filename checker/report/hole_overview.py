@@ -16,7 +16,8 @@ LEGEND = (
     "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
     " which also chose the order. modelled: in the model alone. The files were read at commits of"
     " several versions; each place names its own. split-ids was also seen on running nodes of"
-    " v0.7.8, and with caveats expired-range, blank-primary and short-set. +1: and one more repair."
+    " v0.7.8, and with caveats expired-range, blank-primary and short-set. repair: the step of the"
+    " plan that closes the bug, which may need earlier steps."
 )
 NO_REPAIR = "No repair closes it."
 SUBJECTS: Mapping[str, Bug | Hole] = {
@@ -48,9 +49,10 @@ def bug_count_sentence() -> str:
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
-    """Return a bug's cells in the table. Several repairs are shown as the first and a count."""
-    first, *others = bug.repairs or ["a local fix" if bug.fix else "none"]
-    repair = f"{first} +{len(others)}" if others else first
+    """Return a bug's cells in the table. Of its repairs, that is the one that closes it."""
+    repair = "a local fix" if bug.fix else "none"
+    if bug.repairs:
+        repair = PLAN[bug.repairs[-1]].heading
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
 
@@ -182,7 +184,7 @@ def plan_lines() -> Iterator[str]:
         yield from ("", bug.name, *fact_lines(facts))
     yield from ("", "Then the repairs of the protocol:")
     for step in PLAN.values():
-        yield from ("", f"{step.number}. {step.name} ({REPAIRS[step.name].clause})")
+        yield from ("", f"{step.heading} ({REPAIRS[step.name].clause})")
         yield from fact_lines(facts_of_step(step))
     left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
     yield from ("", AFTERWARDS, f"No step closes these bugs: {left}.")

@@ -9,6 +9,7 @@ from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.holes import Hole
+from malachi_model.checker.model.findings.repair_order import in_plan_order
 from malachi_model.checker.model.findings.today import STATUSES, status_of
 
 Status = Literal["open", "closed", "not visible"]
@@ -63,7 +64,7 @@ def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
     seen to have them all.
     """
     lacking, unknown, had = [], [], []
-    for repair in with_dependencies(cause.repairs):
+    for repair in in_plan_order(with_dependencies(cause.repairs)):
         odd = [each for each in _probes_of(repair, cause) if found.result_of(each) != "repaired"]
         if repair in OUTSIDE:
             unknown.append(f"{repair} lies in {OUTSIDE[repair]}")

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.findings.holes import CAUSES, Hole, hole_of
+from malachi_model.checker.model.findings.repair_order import LISTED, in_plan_order
 from malachi_model.checker.model.findings.today import STATUSES, Evidence, Status, status_of
-from malachi_model.checker.support.inputs import shipped_toml
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Bug:
     places: Mapping[str, str]
     evidence: Evidence = "run"
     repairs: Sequence[str] = ()
-    """The repairs that close all of it, without those that they need."""
+    """The repairs that close all of it, in the plan's order, without those that they need."""
     hides: bool = False
     instead: str = ""
     doubt: str = ""
@@ -54,8 +54,8 @@ def reachable_findings(hole: Hole) -> list[Status]:
 def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
     """Build a `Bug` from its entry in `bugs.toml` and from the hole of the same name, if any."""
     if (hole := _HOLES.get(name)) is None:
-        return Bug(name, **entry)
-    repairs = tuple(dict.fromkeys(it for each in reachable_findings(hole) for it in each.repairs))
+        return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
+    repairs = in_plan_order(it for each in reachable_findings(hole) for it in each.repairs)
     fields = {"seen_as": hole.seen_as, "evidence": status_of(hole).evidence, **entry}
     return Bug(name, hole.title, repairs=repairs, **fields)
 
@@ -75,7 +75,6 @@ def source_of(place: str) -> tuple[str, str]:
 
 
 _HOLES = {each.name: each for each in CAUSES}
-LISTED = shipped_toml("malachi_model.checker.model.findings", "bugs.toml")
 REPOSITORY: str = LISTED["repository"]
 BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
 """Malachi's bugs by name, the worst first."""

@@ -4,7 +4,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.repair_order import (
+    STEPS,
+    in_plan_order,
+    repairs_needed_by,
+)
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import sentence_of
 
@@ -32,16 +37,18 @@ class Hole:
 
 
 def repair_in_words(name: str) -> str:
-    """Return a description of a repair: its clause, and the other repairs that it needs."""
+    """Return a description of a repair: its clause, its step, and the repairs that it needs."""
     repair = REPAIRS[name]
-    needs = " and ".join(each for each in with_dependencies([name]) if each != name)
-    said = f"{name} ({repair.clause}): {sentence_of(repair.clause)}"
+    needs = " and ".join(repairs_needed_by(name))
+    step = f", step {STEPS[name]} of the plan" if name in STEPS else ""
+    said = f"{name} ({repair.clause}{step}): {sentence_of(repair.clause)}"
     return f"{said} Adopt it only with {needs}." if needs else said
 
 
 def _parse_hole(entry: dict[str, Any]) -> Hole:
-    lists = {key: tuple(entry[key]) for key in ("repairs", "breaks")}
-    return Hole(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
+    repairs = in_plan_order(entry["repairs"])
+    lists = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
+    return Hole(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
 
 
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "holes.toml")

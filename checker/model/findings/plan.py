@@ -1,12 +1,13 @@
 """The repairs of Malachi's bugs, in the order in which to adopt them: see `bugs.toml`."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.resources import files
 
 from malachi_model.checker.model.calls.todays_rules import ADOPTED
-from malachi_model.checker.model.findings.bugs import BUGS, LISTED
+from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.findings.repair_order import LISTED, STEPS
 from malachi_model.checker.model.findings.today import STATUSES
 
 
@@ -26,22 +27,22 @@ class PlannedRepair:
     after: Sequence[str] = ()
     """The bugs with a local fix that this repair would make more likely."""
 
+    @property
+    def heading(self) -> str:
+        """The step as the plan and the table of bugs name it, such as `3. keep-edge`."""
+        return f"{self.number}. {self.name}"
+
 
 def _planned_repairs() -> Iterator[PlannedRepair]:
     """Yield the steps of the plan, each with its own cost or else that of `spec/repairs.md`."""
     chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
     tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
-    for number, (name, entry) in enumerate(LISTED["plan"].items(), 1):
-        closes = [it.name for it in BUGS.values() if _is_last_in_plan(name, it.repairs)]
-        tests = [it.finding for it in tested if _is_last_in_plan(name, it.repairs)]
-        fields = {"cost": costs[name], **entry}
+    for name, number in STEPS.items():
+        closes = [it.name for it in BUGS.values() if name in it.repairs[-1:]]
+        tests = [it.finding for it in tested if name in it.repairs[-1:]]
+        fields = {"cost": costs[name], **LISTED["plan"][name]}
         yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
-
-
-def _is_last_in_plan(repair: str, repairs: Collection[str]) -> bool:
-    """Return whether `repair` is the one of `repairs` that comes last in the plan."""
-    return [each for each in LISTED["plan"] if each in repairs][-1:] == [repair]
 
 
 PLAN: Mapping[str, PlannedRepair] = {each.name: each for each in _planned_repairs()}

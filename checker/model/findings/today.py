@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
 from malachi_model.checker.model.findings.holes import CAUSES, Hole, holes_with_invariants
+from malachi_model.checker.model.findings.repair_order import in_plan_order
 from malachi_model.checker.support.inputs import shipped_toml
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -70,7 +71,7 @@ class Status:
 
 def _parse_status(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
-    repairs = tuple(entry.get("repairs", cause.repairs))
+    repairs = in_plan_order(entry.get("repairs", cause.repairs))
     return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
 
 

@@ -16,7 +16,7 @@ from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.scenarios import shipped_names, shipped_scenario
 from malachi_model.checker.model.calls.calls import CALLS, PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.defects.defects import defect_named
@@ -24,6 +24,7 @@ from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS,
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
@@ -170,7 +171,9 @@ def describe_repair(name: str) -> Facts:
     """Describe a repair, with the holes that it helps to close."""
     yield from clause_sentences([REPAIRS[name].clause])
     yield "why", find(REPAIRS[name].clause).clauses[0].why
-    yield "needs", ", ".join(each for each in with_dependencies([name]) if each != name)
+    yield "needs", ", ".join(repairs_needed_by(name))
+    if name in STEPS:
+        yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
     yield from (("closes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
     yield "try it", f"malachi-model check --repairs {name}"
 

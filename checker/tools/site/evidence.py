@@ -10,6 +10,7 @@ from malachi_model.checker.conform.reports.event_stream import RunEvents
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.plan import PLAN
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report import hole_overview, stories
@@ -110,6 +111,7 @@ def findings_page() -> nodes.section:
         paragraph(bug_count_sentence()),
         table(hole_overview.COLUMNS, rows),
         paragraph(hole_overview.LEGEND),
+        plan_section(),
     )
     for each in hole_overview.SUBJECTS.values():
         lines = hole_overview.finding_lines(each).items()
@@ -124,6 +126,21 @@ def findings_page() -> nodes.section:
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
     page += section("Assumptions, not holes", paragraph(words), bullets(broken), anchor="assumed")
     return page
+
+
+def plan_section() -> nodes.section:
+    """Return the local fixes and the steps of the plan in order, each with the bugs it closes."""
+    steps = {"the local fixes": [each.name for each in BUGS.values() if each.fix]}
+    steps |= {step.heading: [*step.closes] for step in PLAN.values()}
+    rows = (
+        row([[heading], [link(name, f"findings.html#{name}") for name in closed]])
+        for heading, closed in steps.items()
+    )
+    words = (
+        "Adopt the repairs in this order. `malachi-model findings --plan` also says where each"
+        " changes the code, and what it costs."
+    )
+    return section("The plan", paragraph(words), table(("step", "closes"), rows), anchor="plan")
 
 
 def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
