@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, SCOPES, TARGET_SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from tests.support.schemas import validator
 
@@ -29,6 +29,28 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
     assert [each.name for each in SCOPES if why_not_symbolic(each) is None] == [
         name for name, scope in found.items() if scope["symbolic"]
     ]
+
+
+def test_each_scope_is_listed_under_the_one_protocol_that_it_searches(capsys):
+    names = {}
+    for protocol in ("documented", "repaired", "target"):
+        assert run(["scopes", "--protocol", protocol, "--format", "json"]) == 0
+        names[protocol] = [each["name"] for each in json.loads(capsys.readouterr().out)["scopes"]]
+
+    assert sorted(it for each in names.values() for it in each) == sorted(
+        each.name for each in ALL_SCOPES
+    )
+    assert names["target"] == [each.name for each in TARGET_SCOPES]
+    assert "open-split" in names["documented"]
+    assert "open-split-repaired" in names["repaired"]
+
+
+def test_the_list_of_the_targets_scopes_explains_only_the_marks_that_it_has(capsys):
+    assert run(["scopes", "--protocol", "target"]) == 0
+
+    *rows, legend = capsys.readouterr().out.splitlines()
+    assert [each[3:].split()[0] for each in rows] == [each.name for each in TARGET_SCOPES]
+    assert legend.startswith("* searched by")
 
 
 OTHERS = ("fencecore-1-1-1", "fencecore-2-1-2", "split:tries=1", "read:faults=1")

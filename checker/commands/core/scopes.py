@@ -3,7 +3,7 @@
 import click
 
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.model.scopes.naming import settings_named
+from malachi_model.checker.model.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
@@ -19,23 +19,39 @@ MARKS: dict[Level | None, str] = {
 
 
 @click.command()
+@click.option(
+    "--protocol",
+    type=click.Choice(("documented", "repaired", "target")),
+    help="List only the scopes of this protocol.",
+)
 @format_option
-def scopes(form: Format) -> None:
+def scopes(protocol: str | None, form: Format) -> None:
     """List the scopes that `check` can search: their sizes, and what each is for."""
+    listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope)}]
     if form == "json":
-        write_json("scopes", {"scopes": [scope_json(scope) for scope in ALL_SCOPES]})
+        write_json("scopes", {"scopes": [scope_json(scope) for scope in listed]})
         return
-    width = max(len(scope.name) for scope in ALL_SCOPES)
-    for scope in ALL_SCOPES:
+    width = max(len(scope.name) for scope in listed)
+    mode_width = max(len(scope.mode or "") for scope in listed)
+    for scope in listed:
         marks = (
             MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * supports_symbolic(scope)
         )
-        named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
+        named = f"{scope.name:<{width}}  {scope.mode or '':<{mode_width}}"
         say(f"{marks:<2} {named}  {format_size(scope)}  {scope.sentence}")
     say("* searched by `malachi-model check`; + added by --deep, x by --exhaustive")
-    say("s can be searched with --symmetry, d with --data symbolic")
+    if any(symmetries_of(scope) or supports_symbolic(scope) for scope in listed):
+        say("s can be searched with --symmetry, d with --data symbolic")
     for mode in MEANINGS:
-        say(f"mode {mode_in_words(mode)}")
+        if any(scope.mode == mode for scope in listed):
+            say(f"mode {mode_in_words(mode)}")
+
+
+def protocol_of(scope: Scope) -> str:
+    """Return the protocol that a scope searches. With any repair, that is the repaired one."""
+    if scope.is_target:
+        return "target"
+    return "repaired" if parse_name(scope.name).repairs else "documented"
 
 
 def symmetries_of(scope: Scope) -> list[str]:
