@@ -126,3 +126,13 @@ def test_the_terminal_takes_steps_by_number(monkeypatch, capsys):
 def test_an_option_for_another_protocol_gets_one_line(line, capsys):
     assert run(["explore", "--terminal", *line.split()]) == Exit.USAGE
     assert capsys.readouterr().err.count("\n") == 1
+
+
+def test_the_help_has_the_words_of_the_target_and_only_commands_that_work(capsys, monkeypatch):
+    monkeypatch.setattr("sys.stdin", io.StringIO("?\n"))
+
+    assert run(["explore", "--protocol", "target", "--terminal"]) == Exit.OK
+
+    printed = capsys.readouterr().out
+    assert "[0: p1.1]: The record" in printed
+    assert [each for each in ("latch", "edge", "lesson", "Search") if each in printed] == []

@@ -104,6 +104,8 @@ class Screen:
     """The messages of the current step, and the mark of a hole that opens in it."""
     diagram: str = ""
     """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
+    words: dict[str, str] = field(default_factory=dict)
+    """The words of the picture with their meanings, unless they are the documented protocol's."""
 
 
 def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") -> ShownViolation:

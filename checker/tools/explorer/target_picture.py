@@ -18,6 +18,25 @@ from malachi_model.reference.target.values import Span
 from malachi_model.reference.target.vnode import Vnode
 
 RECENT_CALLS = 6
+WORDS = {
+    "v1, f1, b1, c1": "A vnode, a frontend, a broker with its store, and a coordinator.",
+    "p1.2": "The second request of the client p1.",
+    "t/r0/s1": "The segment s1 in the range r0 of the topic t.",
+    "on b1 b2 b3": "The disks that a segment lists. The first is its primary.",
+    "b1#2": "A new disk of the broker b1, after it lost one.",
+    "[0: p1.1]": "The record at offset 0, which the request p1.1 produced.",
+    "holds below 2": "The primary knows that this replica has the offsets 0 and 1.",
+    "fenced": "The copy takes no more batches.",
+    "closes": "The node fences a segment's replicas, levels their copies, and asks for the seal.",
+    "sealed at 2": "The vnode has recorded the segment's end. Its last record has the offset 1.",
+    "view": "A node's copy of a topic. It is often a little old.",
+    "ring": "The vnodes that a node knows of. They divide the topics among them.",
+    "tick": "A node's timer fires. The node repeats what has not been answered.",
+    "suspects": "The brokers that a node takes for dead.",
+    "inventory": "A store's list of the copies on its disk.",
+    "cursor 0.1": "A consumer goes on at offset 1, in the first of the ranges that it has to read.",
+}
+"""The words of the picture and of the steps, with their meanings, for the explorer's help."""
 
 Facts = Iterator[tuple[str, str]]
 

@@ -21,7 +21,7 @@ from malachi_model.checker.tools.explorer.screen_types import (
     clause_violation,
 )
 from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, MenuEntry
-from malachi_model.checker.tools.explorer.target_picture import draw_network, node_values
+from malachi_model.checker.tools.explorer.target_picture import WORDS, draw_network, node_values
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk, open_target
 from malachi_model.spec.premises import in_words
 
@@ -102,6 +102,7 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk) -> Screen:
         switches=[each for each in rules if each.name != whole.rule],
         guide=None,
         messages=[f"sent: {wording.envelope_text(it.sender, it.to, said)}" for it, said in sent],
+        words=WORDS,
     )
 
 

@@ -19,21 +19,24 @@ from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
-HELP = """\
+COMMANDS = """\
 NUMBER    take that step
 b, f      go back, go forward (an empty line does that too)
 h, g N    list the whole run, go to the state after step N
 r, r N    list the runs that you branched away from, return to one
-c, y      could this break? Search from here; y takes the way, or searches longer
 w, w NAME list other rules, show this run beside them; `w off` ends that
 x         go on under the rules that stand beside
 v, i      list all values of the state, list the invariants
 l         print the link to this state
 s FILE    save the run up to here as a case
 o, o NAME list what can be opened, open a name or a link
+q         quit"""
+MARKS = "In the picture * marks what the last step changed, or what differs under other rules."
+HELP = f"""\
+{COMMANDS}
+c, y      could this break? Search from here; y takes the way, or searches longer
 a N       answer the question of a lesson
-q         quit
-In the picture * marks what the last step changed, or what differs under other rules.
+{MARKS}
 [0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
 and the edge is where the control plane says that the segment ends."""
 RECENT = 3
@@ -140,6 +143,13 @@ def guide_lines(guide: Guide) -> Iterator[str]:
         yield f"Type `o {guide.following}` for the next lesson."
 
 
+def help_lines(screen: Screen) -> list[str]:
+    """Return the commands that work on a screen, and the words of its picture."""
+    if not screen.words:
+        return [HELP]
+    return [COMMANDS, MARKS, *(f"{word}: {meaning}" for word, meaning in screen.words.items())]
+
+
 def menu_lines(entries: Iterable[MenuEntry]) -> Iterator[str]:
     """Yield the lines of a menu, with the entries under their group headings."""
     for group, some in groupby(entries, lambda each: each.group):
@@ -242,8 +252,8 @@ class Terminal:
             "s": ["Name the file: s FILE"],
             "x": ["No other rules stand beside: w lists them."],
             "f": ["The run ends here: choose a step by its number."],
-            "?": [HELP],
-            "help": [HELP],
+            "?": help_lines(screen),
+            "help": help_lines(screen),
         }
         return answers.get(key, [KEYS])
 

@@ -6,6 +6,7 @@ const MOST_BYTES = 4 << 20;
 const SECONDS = 5;
 const GROUPS = {
   Scopes: "small clusters that run the protocol as specified",
+  Bugs: "what goes wrong in today's Malachi, the worst first",
   Findings: "runs in which the documented protocol breaks a promise",
   Defects: "faults that are built in on purpose",
   Assumptions: "what breaks when a disk, a network or a person fails",
@@ -133,6 +134,7 @@ function show(screen) {
   $("back").ariaDisabled = String(!screen.at);
   $("forward").ariaDisabled = String(!screen.ahead);
   fill($("marked"), screen.beside ? "differs between the two" : "changed by the last step");
+  fill($("own-words"), Object.entries(screen.words).map(([word, meaning]) => [make("dt", word), make("dd", meaning)]));
   fill($("sides"), screen.sides.map(side));
   $("sides").querySelectorAll("details").forEach((each, at) => { each.open = opened[at]; });
   fill($("guide"), screen.guide && guide(screen.guide));
