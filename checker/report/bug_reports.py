@@ -197,7 +197,7 @@ def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) 
         yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
         return
     if bug.steps:
-        yield "The model has no run of this bug. A test has to play the steps above."
+        yield f"This bug has no run, because {bug.no_run}. A test has to play the steps above."
         return
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"

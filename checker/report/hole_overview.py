@@ -100,6 +100,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
     needed = [f"the local fix of {it.name}" for it in earlier_fixes(bug)]
     needed += [f"{it.name} (step {it.number} of the plan)" for it in planned_repairs(bug)]
     changes = " ".join(it.change for it in planned_repairs(bug) if it.name in bug.repairs)
+    commands = ", ".join(model_commands(bug))
     facts = {
         "What happens": hole.way if hole else "",
         "A user sees": bug.seen_as,
@@ -110,7 +111,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "On v0.7.8": bug.on_nodes,
         "Scenarios": ", ".join(bug.scenarios),
-        "In the model": ", ".join(model_commands(bug)),
+        "In the model": f"It has no run, because {bug.no_run}." if bug.no_run else commands,
         "The repair": bug.fix or changes or f"{NO_REPAIR} {bug.unrepaired}",
         "Order of work": ", then ".join(needed),
         "A smaller fix": bug.instead and f"{bug.instead} This was not searched on the model.",

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.support.exits import Exit
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/reproduce-an-incident.md"
@@ -31,7 +32,7 @@ def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
     ("bug", "title"),
     [
         ("blank-primary", "F35 "),
-        ("empty-before-last", "Scope client-empty-then-produce:callers=today"),
+        ("empty-before-last", "empty-before-last: "),
     ],
 )
 def test_a_bug_that_is_no_hole_opens_in_the_explorer_by_its_name(bug, title, capsys):
@@ -39,10 +40,11 @@ def test_a_bug_that_is_no_hole_opens_in_the_explorer_by_its_name(bug, title, cap
     assert capsys.readouterr().out.startswith(title)
 
 
-@pytest.mark.parametrize("bug", ["stale-ring", "short-set"])
+@pytest.mark.parametrize("bug", ["stale-ring", "first-source"])
 def test_the_explorer_sends_a_bug_that_it_cannot_open_to_its_description(bug, capsys):
     assert run(["explore", bug, "--terminal"]) == Exit.USAGE
-    assert f"malachi-model findings {bug}" in capsys.readouterr().err
+    (line,) = capsys.readouterr().err.splitlines()
+    assert f"because {BUGS[bug].no_run}: `malachi-model findings {bug}`" in line
 
 
 @pytest.mark.parametrize(

@@ -18,12 +18,9 @@ from malachi_model.checker.commands.options import int_option, protocol_options
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
-from malachi_model.checker.model.findings.bugs import BUGS, Bug
 from malachi_model.checker.model.findings.findings import finding_named
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scopes import repaired_scope, scope_named
+from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
@@ -65,7 +62,7 @@ PORT = 8737
     "--list",
     "is_listed",
     is_flag=True,
-    help="List the lessons, scopes, findings, defects and assumptions.",
+    help="List the lessons, scopes, bugs, findings, defects and assumptions.",
 )
 @protocol_options
 def explore(
@@ -135,34 +132,12 @@ def link_to(what: str) -> links.Link:
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
-        return links.parse_link(subject_of(what))
+        return links.parse_link(what)
     try:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return links.Link(case=links.pack(case_to_toml(case)))
-
-
-def subject_of(name: str) -> str:
-    """Return the finding or scope that shows a bug or a hole, and any other name unchanged."""
-    if scope_named(name):
-        return name
-    if name in BUGS:
-        return subject_of_bug(BUGS[name])
-    findings = (each for hole in CAUSES if hole.name == name for each in hole.variants)
-    return next(filter(finding_named, findings), name)
-
-
-def subject_of_bug(bug: Bug) -> str:
-    """Return the finding or scope that shows a bug; raise CommandError if the model has none."""
-    if bug.hole is not None:
-        return status_of(bug.hole).finding
-    scripts = (f"{each}:callers=today" for each in bug.scripts)
-    if subject := bug.finding or next(scripts, ""):
-        return subject
-    raise CommandError(
-        f"the explorer has no run of {bug.name}: `{PROGRAM} findings {bug.name}` describes it"
-    )
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
@@ -172,7 +147,7 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
     """
     subject = None if link.log else subjects.open_subject(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
-        finding = finding_named(link.open)
+        finding = finding_named(subject.rule) if subject else None
         way = f"{OPEN} --repaired"
         if finding is not None and finding.remedy is not None:
             way = f"{finding.name} --beside {finding.name}{subjects.REMEDY}"

@@ -39,6 +39,9 @@ class Bug:
     finding: str = ""
     model_run: str = ""
     unrepaired: str = ""
+    wrong_step: int | None = None
+    wrong_answer: str = ""
+    no_run: str = ""
 
     @property
     def hole(self) -> Hole | None:

@@ -19,6 +19,7 @@ from shutil import copyfile, which
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile, ZipInfo
 
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.search import cache
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.tools.explorer import subjects
@@ -94,13 +95,18 @@ def download_pyodide() -> bytes:
 
 
 def zip_sources(traces: Mapping[str, Trace]) -> bytes:
-    """Return a zip archive of this package's sources and the recorded counterexamples."""
+    """Return a zip archive of this package's sources and the recorded counterexamples.
+
+    Of the conformance scenarios, it has only those that show a bug.
+    """
     content = dict(STAND_INS)
+    scenarios = {name for bug in BUGS.values() for name in bug.scenarios}
     for package in ("spec", "reference", "checker"):
         root = Path(str(files(f"malachi_model.{package}")))
         for path in root.rglob("*"):
             below = path.relative_to(root)
-            if path.suffix in {".py", ".md", ".toml", ".json"} and "suites" not in below.parts:
+            is_needed = "suites" not in below.parts or path.stem in scenarios
+            if path.suffix in {".py", ".md", ".toml", ".json"} and is_needed:
                 content[f"malachi_model/{package}/{below.as_posix()}"] = path.read_text("utf-8")
     for name, trace in traces.items():
         found = subjects.evidence_named(name)

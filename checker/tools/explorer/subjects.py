@@ -1,6 +1,6 @@
 """The things that the explorer can open, called subjects.
 
-They are scopes, lessons, defects, findings, assumptions and case files.
+They are scopes, lessons, defects, bugs, holes, findings, assumptions and case files.
 """
 
 import re
@@ -27,7 +27,9 @@ from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings import assumptions
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES, Bug
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
+from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.naming import is_scripted, parse_name, rules_of
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -40,6 +42,7 @@ from malachi_model.checker.model.scopes.scopes import (
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStepper
 from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
@@ -58,6 +61,8 @@ TARGET = "target"
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
 """The folder of stored counterexamples, which the site's explorer loads instead of searching."""
+SCENARIOS = "conform/suites"
+"""The folder of the conformance scenarios, in `checker/`."""
 Evidence = Defect | Finding | assumptions.Assumption
 
 
@@ -219,6 +224,7 @@ def catalog() -> Iterator[MenuEntry]:
     """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
+    yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
     yield from (MenuEntry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
     yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
     yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
@@ -242,18 +248,21 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
 def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
-    The name is that of a lesson, a defect, a finding, an assumption or a scope.
+    The name is that of a lesson, a bug, a hole, a defect, a finding, an assumption or a scope.
     """
     if packed_case:
         return case_subject(parse(unpack(packed_case)))
     if name in lessons():
         return lesson_subject(name, lessons()[name])
-    found = None if scope_named(name) else evidence_named(name)
+    if name.lower() in BUGS:
+        return bug_subject(BUGS[name.lower()])
+    first_findings = {hole.name: next(iter(hole.variants)) for hole in HOLES}
+    found = None if scope_named(name) else evidence_named(first_findings.get(name.lower(), name))
     if found is not None:
         return evidence_subject(found)
     if scope_named(name.partition(":")[0]) is None:
         names = [each.name for each in catalog()]
-        kind = "scope, lesson, defect or finding"
+        kind = "scope, lesson, bug, defect or finding"
         raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
     return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
@@ -272,6 +281,44 @@ def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
             raise ExplorerError(f"{name} of lessons.toml needs the step {label!r}; {said}")
         path.append(visit)
     return replace(subject, recorded=tuple(each.token for each in path[1:]))
+
+
+def bug_subject(bug: Bug) -> ExplorerSubject:
+    """Open the run that shows one of Malachi's bugs. Raises ExplorerError if there is none."""
+    if bug.no_run:
+        raise ExplorerError(
+            f"{bug.name} has no run, because {bug.no_run}:"
+            f" `{PROGRAM} findings {bug.name}` gives its steps in words"
+        )
+    finding = finding_named(status_of(bug.hole).finding if bug.hole else bug.finding)
+    if finding is not None:
+        return evidence_subject(finding)
+    return scenario_subject(bug) if bug.scenarios else script_subject(bug)
+
+
+def script_subject(bug: Bug) -> ExplorerSubject:
+    """Open the script of a bug, with its shortest run that breaks a promise, if it has one."""
+    scope = require_scope(bug.model_run or f"{bug.scripts[0]}:callers=today")
+    subject = ExplorerSubject(f"{bug.name}: {bug.title}", bug.seen_as, scope.name)
+    trace = search(model_of(scope, SPECIFIED)).trace
+    if trace is None:
+        return subject
+    case = scope_cases.case_of(trace, Setup(scope.name), scope.show, bug.name)
+    return with_recorded_run(subject, case)
+
+
+def scenario_subject(bug: Bug) -> ExplorerSubject:
+    """Open a bug's first scenario, at the step that Malachi answers unlike the reference."""
+    assert bug.wrong_step is not None, "bugs.toml names it beside the scenarios"
+    file = files("malachi_model.checker").joinpath(SCENARIOS, f"{bug.scenarios[0]}.toml")
+    case = parse(file.read_text("utf-8"))
+    clause = case.heading.clauses[0]
+    return replace(
+        case_subject(case),
+        title=f"{bug.name}: {bug.title}",
+        about=f"{bug.seen_as} This is the conformance scenario {case.heading.name}.",
+        failure=SavedFailure(bug.wrong_step, f"{bug.wrong_answer}.", clause, "goes wrong"),
+    )
 
 
 def counterexample_case(found: Evidence, trace: Trace) -> str:
