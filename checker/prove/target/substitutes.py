@@ -1,4 +1,8 @@
-"""What the roles see in the place of a few functions while they run on unknown values."""
+"""What the roles see in the place of a few functions while they run on unknown values.
+
+These are `len`, `enumerate`, `replace`, the size of a record, the ranking of brokers and the hashes
+of ids. The proof trusts that each substitute means the same as its original.
+"""
 
 import builtins
 import sys
