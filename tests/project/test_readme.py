@@ -12,9 +12,11 @@ import pytest
 from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes import counts
+from malachi_model.checker.report.checklist import PARTS
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
@@ -63,6 +65,18 @@ def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
     assert f"has {len(HOLES)} holes" in PAGE_OF_BUGS
     assert f"Malachi can reach {reachable} of them" in PAGE_OF_BUGS
     assert f"[{len(REPAIRS)} repairs]" in PAGE_OF_BUGS
+
+
+def test_the_page_of_limits_has_every_assumption_and_marks_those_that_malachi_breaks() -> None:
+    page = (ROOT / "docs" / "reference" / "limits.md").read_text("utf-8")
+    rows = dict(re.findall(r"(?m)^\| (A\d+) \|[^|]+\|([^|]*)\|$", page))
+    broken = {it["of"] for part in PARTS for it in part["questions"] if it.get("is_broken")}
+    idle = " or ".join(each.name for each in ASSUMPTIONS if each.law is None)
+
+    assert list(rows) == [each.name for each in ASSUMPTIONS]
+    assert {name for name, cell in rows.items() if cell == " broken "} == broken & rows.keys()
+    assert f"No invariant depends on {idle}." in page
+    assert "(docs/reference/limits.md)" in README
 
 
 def test_the_manual_counts_the_holes_that_lose_records() -> None:
