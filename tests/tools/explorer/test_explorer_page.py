@@ -57,6 +57,23 @@ def text(page, selector):
 
 
 @pytest.mark.slow
+def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, server):
+    page.goto(server.address)
+    page.fill("#filter", "gap-before-empty")
+    page.click("#catalog >> text=gap-before-empty")
+    page.wait_for_selector(".violation")
+    page.click("text=Words and keys")
+    assert "Malachi answers eof" in text(page, ".violation")
+    assert "journal" in text(page, "#help")
+    assert "p1.2" not in text(page, "#help")
+
+    page.goto(f"{server.address}#target")
+    page.wait_for_selector("#walk.target")
+    assert "p1.2" in text(page, "#help")
+    assert [each for each in ("journal", "latch") if each in text(page, "#help")] == []
+
+
+@pytest.mark.slow
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
     page.goto(server.address)
     page.click("text=Why a sealed length")
@@ -170,6 +187,8 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     for asked in (
         {"link": "D02", "at": 1, "search": 60, "beside": "specified"},
         {"link": "lesson-5", "save": True},
+        {"link": "gap-before-empty"},
+        {"link": "short-set", "at": 9},
         {"link": str(link_to(str(INCIDENT))), "at": 99},
         {"file": b64encode(text_of(night()).encode()).decode()},
     ):
