@@ -49,10 +49,10 @@ def bug_count_sentence() -> str:
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
-    """Return a bug's cells in the table. Of its repairs, that is the one that closes it."""
+    """Return a bug's cells in the table. Its repair is the step of the plan that closes it."""
     repair = "a local fix" if bug.fix else "none"
     if bug.repairs:
-        repair = PLAN[bug.repairs[-1]].heading
+        repair = f"step {PLAN[bug.repairs[-1]].number}"
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
 

@@ -29,7 +29,7 @@ class PlannedRepair:
 
     @property
     def heading(self) -> str:
-        """The step as the plan and the table of bugs name it, such as `3. keep-edge`."""
+        """The step as the plan names it, such as `3. keep-edge`."""
         return f"{self.number}. {self.name}"
 
 

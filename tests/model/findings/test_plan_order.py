@@ -58,11 +58,11 @@ def test_the_order_has_each_repair_after_those_that_it_needs():
 
 def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
     steps = re.split(r"\n\n", "\n".join(plan_lines()))
-    rows = re.findall(rf"(?m)^(\S+) .* {NUMBERED}$", "\n".join(table_lines()))
+    rows = re.findall(r"(?m)^(\S+) .* step (\d+)$", "\n".join(table_lines()))
 
     assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if each.repairs]
-    for bug, number, name in rows:
-        (step,) = (each for each in steps if each.startswith(f"{number}. {name} ("))
+    for bug, number in rows:
+        (step,) = (each for each in steps if each.startswith(f"{number}. "))
         assert bug in re.search(r"Closes +(.*)", step)[1].split(", ")
 
 
