@@ -1,7 +1,7 @@
 """The audit that ends a run: faults end, stopped brokers stay down, and all must be served."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import chain, combinations
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act
@@ -11,7 +11,7 @@ from malachi_model.checker.model.promises import facts
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker, Range, SegmentId
+from malachi_model.spec.vocabulary import Broker, Range, SegmentId, TopicName
 
 KEYS = "0123456789_-"
 
@@ -43,7 +43,8 @@ class Service:
         options = self.setup.options
         live = [each for each in options.brokers if each not in down]
         racks = {options.broker_attributes.get(each, Map()).get("rack") for each in live}
-        return bool(live) and len(racks) >= (options.min_domains or 0)
+        is_soft = options.placement_policy == "soft"
+        return bool(live) and (is_soft or len(racks) >= (options.min_domains or 0))
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
         """Return whether, without `down`, placement works and stored segments keep a majority."""
@@ -77,7 +78,7 @@ class Service:
         yield "things settle"
         yield from [f"{first} fails over"] if down or self.damaged else ()
         yield f"{first} looks for orphaned fences"
-        yield from [f"{first} heals"] if down else ()
+        yield from [f"{first} heals"] * len(down)  # [HEA-28] a pass replaces one replica
         yield "things settle"
 
     def lines_before_reads(self) -> Lines:
@@ -131,14 +132,11 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     yield from (*now.by_each_frontend(reads), *goes_on)
     if not now.callers.held:  # a waiting produce may open a segment on the brokers that returned
         yield from service.lines_before_writes()
-    for number, name in enumerate(names):
-        letter = "xyz"[number % 3] + "w" * (number // 3)
-        yield from [f"{name} refreshes"] if name != first else ()
-        for at, topic in enumerate(topics, 1):
-            if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
-                yield f"{name} produces {records}{topic_suffix(topic, 'to')} and waits"
-            elif now.is_random_run:  # the topic is sealed
-                yield f"{name} produces {letter * at}0{topic_suffix(topic, 'to')} and waits in vain"
+    yield from _write_lines(now, keys)
+    if now.is_random_run and now.setup.options.spread_by:
+        # A hard policy may have refused those writes. Once placement is possible, it may not.
+        yield from _placement_restoring_lines(now)
+        yield from _write_lines(now, keys, ending="v")
     yield from service.lines_after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
@@ -147,12 +145,29 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     yield from _retention_queries(now) if now.is_random_run else ()
 
 
+def _write_lines(now: Situation, keys: Mapping[TopicName, list[str]], ending: str = "") -> Lines:
+    """Yield the lines in which each frontend produces each topic's `keys`.
+
+    `ending` is added to the names of the records, to keep them apart from earlier ones.
+    """
+    for number, name in enumerate(now.setup.frontends):
+        letter = "xyz"[number % 3] + "w" * (number // 3)
+        yield from [f"{name} refreshes"] if number or ending else ()
+        for at, topic in enumerate(sorted(keys), 1):
+            stem, to = letter * at + ending, topic_suffix(topic, "to")
+            if records := " ".join(stem + key for key in keys[topic]):
+                yield f"{name} produces {records}{to} and waits"
+            elif now.is_random_run:  # the topic is sealed
+                yield f"{name} produces {stem}0{to} and waits in vain"
+
+
 def _retention_queries(now: Situation) -> Lines:
     """Yield the lines that try limits just around the final sizes of the two largest ranges.
 
     A limit by age follows. They remove nothing, and show a wrong size or date of a segment.
     """
-    totals = Counter({each: len(now.setup.frontends) for each, _ in now.active})  # of the audit
+    of_the_audit = len(now.setup.frontends) * (2 if now.setup.options.spread_by else 1)
+    totals = Counter({each: of_the_audit for each, _ in now.active})
     for each, one in (*now.sealed, *now.heads):
         held = (len(log.records) for log in now.copies(each).values())
         totals[each.range_id] += one.length or max(held, default=0)
@@ -171,12 +186,15 @@ def _key_in(now: Situation, block: Range) -> str:
 
 
 def _fault_ending_lines(now: Situation) -> Lines:
-    """Yield the lines that end partitions and migrations, and reset racks and policies."""
-    options, first = now.setup.options, now.setup.frontends[0]
+    """Yield the lines that end partitions and migrations."""
     yield from (f"{each} comes back" for each in sorted(now.around.isolated - now.down))
     yield from (f"{each} is released by its vnode" for each in sorted(now.listed.migrating))
-    if options.spread_by:
-        racks = " ".join(options.broker_attributes[each]["rack"] for each in options.brokers)
-        yield from now.by_each_frontend([f"F hears that the racks are {racks}"])
-        bound = (each for each in now.open_topics if now.listed.topics[each].policy)
-        yield from (f"{first} binds {each} to nothing" for each in bound)
+
+
+def _placement_restoring_lines(now: Situation) -> Lines:
+    """Yield the lines that tell each frontend the true racks, and unbind the topics' policies."""
+    options, last = now.setup.options, now.setup.frontends[-1]
+    racks = " ".join(options.broker_attributes[each]["rack"] for each in options.brokers)
+    yield from now.by_each_frontend([f"F hears that the racks are {racks}"])
+    bound = (each for each in now.open_topics if now.listed.topics[each].policy)
+    yield from (f"{last} binds {each} to nothing" for each in bound)

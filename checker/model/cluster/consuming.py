@@ -99,24 +99,25 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
 
 
 @act(
-    r"the history(?: of (\w))? is read through F",
+    r"the history(?: of (\w))? is read(?: in pages of ([1-9]\d*))? through F",
     "read",
     _lines_per_topic("the history{} is read through F", word="of"),
 )
-def page_history(cluster: Cluster, topic: str | None) -> None:
+def page_history(cluster: Cluster, topic: str | None, budget: str | None) -> None:
     """Read every range and its ancestors page by page, from the start."""
+    most = Count(int(budget or PAGE))
 
     def history_pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         """Yield the pages of a range's history from its start, until the end or a refusal."""
         cursor: HistoryCursor = START
         while True:
-            page = _call_read(cluster, "stream_history", range_id, cursor, PAGE)
+            page = _call_read(cluster, "stream_history", range_id, cursor, most)
             yield page if isinstance(page, Refusal) else Page(page.records, START)
             if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
                 return
             cursor = page.cursor
 
-    consuming = facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False)
+    consuming = facts.Consuming("", TopicName(topic or TOPIC), (), most, has_skips=False)
     _read_topic(cluster, consuming, history_pages)
 
 

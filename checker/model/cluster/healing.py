@@ -50,7 +50,10 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
     for segment_id, old in healable:
         copies, now = cluster.copies(segment_id), segment_entry(cluster.control, segment_id) or old
         there = (each for each in now.replica_set if each in old.replica_set or each in copies)
-        cluster.report(facts.Healed(segment_id, tuple(sorted(filter(cluster.is_up, there))), live))
+        holders = tuple(sorted(filter(cluster.is_up, there)))
+        least = sum(map(cluster.is_up, old.replica_set)) + 1  # [HEA-28] one replica at a time
+        wanted = min(max(least, len(holders)), len(old.replica_set))
+        cluster.report(facts.Healed(segment_id, holders, live, wanted))
 
 
 def _cut_overruns_lines(now: Situation) -> Lines:
@@ -103,11 +106,10 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether healing must succeed: just one replica is down, and a whole copy is live."""
+    """Return whether healing must succeed: some replica is down, and a whole copy is live."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
-    wanted = cluster.setup.options.replication_factor
-    if edge is None or not len(live) + 1 == len(segment.replica_set) == wanted:
+    if edge is None or len(live) == len(segment.replica_set):
         return False
     sound = (each for each in live if (segment_id, each) not in cluster.surroundings.damaged)
     return any(each in copies and copies[each].end >= edge > copies[each].start for each in sound)

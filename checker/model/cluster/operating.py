@@ -13,7 +13,6 @@ from malachi_model.checker.model.cluster.cluster import (
 )
 from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import (
-    BITS,
     GROUPS,
     OTHER,
     POLICIES,
@@ -77,14 +76,15 @@ def _create_lines(now: Situation) -> Lines:
 @act(r"F creates (\S+)(?: with (\d+) bits?)?", "topic", _create_lines, is_searched=True)
 def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
     """Create a topic. [REP-24] First repeat any pending deletion of an older topic's copies."""
+    size = int(bits or cluster.setup.bits)
     if _is_name_free(cluster, topic):
-        create_if_free(cluster, topic, int(bits or BITS), has_waited=False)
+        create_if_free(cluster, topic, size, has_waited=False)
         return
     for segment_id, (replicas, wiped, start) in sorted(cluster.callers.wipes.items()):
         for broker in replicas if segment_id.range_id.topic == topic else ():
             if broker not in wiped:
                 cluster.send(wipe_arrives, segment_id, broker, start)
-    cluster.send(create_if_free, topic, int(bits or BITS), True)
+    cluster.send(create_if_free, topic, size, True)
 
 
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:

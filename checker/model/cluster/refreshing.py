@@ -7,17 +7,20 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
 from malachi_model.checker.model.cluster.leading import leader_of
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import OTHER, TOPIC, Refresh
 from malachi_model.checker.model.cluster.tails import Transfer, tail_arrives
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Installed, Measured, Unanswered
-from malachi_model.reference import calling, ranges, vnodes
+from malachi_model.reference import calling, placing, ranges, vnodes
 from malachi_model.reference.calling import Ends, PendingRead
+from malachi_model.reference.controlplane import ranges_of, segments_of
 from malachi_model.reference.frontend import without
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
@@ -27,6 +30,7 @@ from malachi_model.spec.vocabulary import (
     Segment,
     SegmentId,
     Sequence,
+    TopicName,
     VnodeId,
 )
 
@@ -230,6 +234,42 @@ def start(cluster: Cluster) -> None:
     )
     cluster.report(facts.Restarted(frozenset(unfenced)))
     _recover_at_once(cluster)
+
+
+def _begin_lines(now: Situation) -> Lines:
+    """Yield a line for each topic that has had no record and no split yet."""
+    used = {each.range_id.topic for each in (*now.listed.segments, *now.disks)}
+    for each, block in now.active:
+        if each.topic not in used and not block.parents:
+            yield f"{each.topic} begins at offset 1 in segment 1 at once"
+
+
+@act(r"([tu]) begins at offset (\d{1,18}) in segment (\d{1,18})", "", _begin_lines)
+def begin_at(cluster: Cluster, topic: TopicName, offset: str, number: str) -> None:
+    """Make a new topic look like an old one whose records have expired, and refresh all frontends.
+
+    Its range gets an empty head with this start and this sequence number.
+    """
+    listed, options = vnodes.metadata_of(cluster.control, topic), cluster.setup.options
+    roots = [each for each, _ in ranges_of(listed, topic)]
+    if len(roots) != 1 or segments_of(listed, roots[0]):
+        cluster.say(f"{topic} is no new topic, and stays as it is")
+        return
+    head, start = SegmentId(roots[0], Sequence(int(number))), Offset(int(offset))
+    replicas = placing.place(
+        head,
+        options.brokers,
+        options.replication_factor,
+        options.spread_by,
+        options.broker_attributes,
+        rank_fun=options.rank_fun,
+    )
+    if not isinstance(replicas, Refusal):
+        cluster.apply(RegisterSegment(head.range_id, head, replicas, start))
+        cluster.report(facts.Began(head.range_id, start))
+    for name in cluster.setup.frontends:
+        cluster.switch_to(name)
+        cluster.then(refresh)
 
 
 def _first_unused_number(numbers: Collection[int]) -> int:

@@ -33,19 +33,22 @@ def _retention_lines(now: Situation) -> Lines:
 
 
 @act(
-    r"F (expires|finds) what is (?:older than (\d+))?(?: or )?(?:more than (\d+) records?)?",
+    r"F (expires|finds) what is (?:older than (\d+))?(?: or )?"
+    r"(?:more than (\d+) (?:record|(byte))s?)?",
     "expire",
     _retention_lines,
     is_searched=True,
 )
-def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) -> None:
+def expire(
+    cluster: Cluster, verb: str, age: str | None, size: str | None, in_bytes: str | None
+) -> None:
     """[HEA-19, HEA-20, HEA-23] Sweep orphaned copies; find segments over the age or size limit.
 
     They are removed if `verb` is `expires`.
     """
     policy = RetentionPolicy(
         None if age is None else Millis(int(age)),
-        None if records is None else ByteSize(int(records) * RECORD_SIZE),
+        None if size is None else ByteSize(int(size) * (1 if in_bytes else RECORD_SIZE)),
     )
     stored = _stored_segments(cluster)
     if cluster.setup.has_instant_delivery:

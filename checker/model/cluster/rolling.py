@@ -223,19 +223,24 @@ def parent_is_closed(
 
 
 @act(
-    "time passes",
+    r"time passes(?: by ([1-9]\d{0,14}))?",
     "wait",
     lambda now: ["time passes"] if now.heads or now.is_random_run else (),
     is_searched=True,
 )
-def pass_time(cluster: Cluster) -> None:
-    """Advance the clock by the fence timeout, and resume the produces that waited for a fence."""
-    cluster.set_surroundings(now=cluster.surroundings.now + cluster.setup.window)
-    cluster.report(facts.WindowPassed())
+def pass_time(cluster: Cluster, by: str | int | None = None) -> None:
+    """Advance the clock, by default by a window, and resume the produces whose wait is over."""
+    window = cluster.setup.window
+    step = Millis(int(by or window))
+    cluster.set_surroundings(now=cluster.surroundings.now + step)
+    cluster.report(facts.TimePassed(step, window))
     for name in sorted({name for name, _, _ in cluster.callers.held}):
         cluster.switch_to(name)
         release(cluster)
-    cluster.report(facts.StillHeld(len(cluster.callers.held)))
+    held = tuple(
+        facts.Waiting(name, it, request.records) for name, it, request in cluster.callers.held
+    )
+    cluster.report(facts.StillHeld(held, step, window))
 
 
 def _jump_lines(now: Situation) -> Lines:
@@ -268,9 +273,25 @@ def _settle_lines(now: Situation) -> Lines:
 def settle(cluster: Cluster) -> None:
     """Let the cluster settle by running all frontends' timers.
 
-    After that, no request may fail because of an earlier fault.
+    After that, no request may fail because of an earlier fault. A timer that is faster than the
+    window also fires within it, which must not put off the retry of a fence.
     """
-    pass_time(cluster)
+    window = cluster.setup.window
+    tick = cluster.setup.tick or window
+    if tick >= window:
+        finish_settling(cluster, tick)
+        return
+    pass_time(cluster, tick)
+    for name in cluster.setup.frontends:
+        cluster.switch_to(name)
+        cluster.then(send_fences)
+    cluster.then(finish_settling, Millis(window - tick))
+
+
+@message
+def finish_settling(cluster: Cluster, wait: Millis) -> None:
+    """Let the rest of a window pass; then each frontend sends its fences, and refreshes."""
+    pass_time(cluster, wait)
     sweeps = [sweep_again] if cluster.callers.unswept else []
     for task in (send_fences, *sweeps, refresh):
         for name in cluster.setup.frontends:

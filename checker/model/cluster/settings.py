@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from malachi_model.checker.model.calls.rules import WINDOW
 from malachi_model.checker.model.cluster.state import (
+    BITS,
     RECORD_SIZE,
     Setup,
     alternating_rank,
@@ -11,8 +13,9 @@ from malachi_model.checker.model.cluster.state import (
     racks_named,
     rank_of,
 )
+from malachi_model.reference import hashing
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
-from malachi_model.spec.vocabulary import Broker, ByteSize, VnodeId
+from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, VnodeId
 
 UNRELIABLE = (
     *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
@@ -32,12 +35,16 @@ FIRST_KINDS = (
 
 A new kind need not be listed: see `scripts.kinds_of_acts`.
 """
+RANKS = {"first": rank_of, "alternating": alternating_rank, "hashed": hashing.rank_of}
+"""How brokers are ranked for a new segment, for each choice of `leaders`."""
 CHOICES = {
     "callers": ("documented", "today"),
-    "leaders": ("first", "alternating"),
+    "leaders": tuple(RANKS),
     "messages": ("joined", "apart"),
 }
 """The settings of a script that take one of a few words, each with the allowed words."""
+NUMBERS = {"window": WINDOW, "tick": 0, "bits": BITS, "domains": 0}
+"""The settings of a script that a report names only if they differ from these defaults."""
 PAGES_OF_A_RUN = 400
 """How many pages a consumer may need in a random run, which has more records than a script."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
@@ -77,11 +84,22 @@ class Script:
     `today` includes Malachi's fixes and its redirects to the leader: see `leading`.
     """
     leaders: str = "first"
-    """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn."""
+    """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn.
+
+    With `hashed`, Malachi's hash chooses the primary and the followers.
+    """
     messages: str = "joined"
     """With `apart`, each message to a follower and each order to a broker is a step of its own."""
     steps: tuple[str, ...] = ()
     """One run, with each act and message in its place: see `ordered`. It replaces other acts."""
+    window: int = WINDOW
+    """For how many milliseconds a frontend waits for the answer to a fence."""
+    tick: int = 0
+    """The milliseconds between two calls of a frontend's timer while things settle; 0: a window."""
+    bits: int = BITS
+    """The size of a topic's keyspace in bits."""
+    domains: int = 0
+    """On how many of the `racks` a segment has to be; 0 for as many as it has replicas."""
 
     @property
     def is_open(self) -> bool:
@@ -102,16 +120,21 @@ class Script:
             segment_max_bytes=ByteSize(self.roll_at * RECORD_SIZE or DEFAULT_SEGMENT_MAX_BYTES),
             spread_by="rack" if self.racks else None,
             broker_attributes=racks_named(self.racks),
-            min_domains=self.replicas if self.racks else None,
+            min_domains=(self.domains or self.replicas) if self.racks else None,
             placement_policy="hard" if self.is_hard else "soft",
             position_fun=position_of,
-            rank_fun=rank_of if self.leaders == "first" else alternating_rank,
+            rank_fun=RANKS[self.leaders],
         )
-        names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
-        ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)
-        is_today, joined = self.callers == "today", self.messages == "joined"
         setup = Setup(
-            names, options, ring, unreliable, is_today=is_today, has_instant_delivery=joined
+            frontends=tuple(f"f{number}" for number in range(1, self.frontends + 1)),
+            options=options,
+            ring=RING[-self.vnodes :],
+            unreliable=frozenset(self.unreliable),
+            window=Millis(self.window),
+            tick=Millis(self.tick) or None,
+            bits=self.bits,
+            is_today=self.callers == "today",
+            has_instant_delivery=self.messages == "joined",
         )
         return replace(setup, most_pages=PAGES_OF_A_RUN) if self.steps else setup
 
@@ -128,4 +151,5 @@ class Script:
             "size roll": size if self.roll_at else "none",
             "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",
             **{name: word for name in CHOICES if (word := getattr(self, name)) != CHOICES[name][0]},
+            **{name: str(it) for name in NUMBERS if (it := getattr(self, name)) != NUMBERS[name]},
         }

@@ -34,7 +34,7 @@ from malachi_model.spec.vocabulary import (
 TOPIC, OTHER = TopicName("t"), TopicName("u")
 GROUPS = (Group("g"), Group("h"))
 BITS = 2
-"""The size of a topic's keyspace in bits. Four positions allow two splits in a row."""
+"""The usual size of a topic's keyspace in bits. Four positions allow two splits in a row."""
 BEGINNING = Millis(10)
 """The initial time. It is not 0, where a time and an age would be indistinguishable."""
 POLICIES = Map(
@@ -208,6 +208,10 @@ class Setup:
     topics: tuple[TopicName, ...] = (TOPIC,)
     window: Millis = WINDOW
     """The timeout for the answer to a fence."""
+    tick: Millis | None = None
+    """The time between two calls of a frontend's timer while things settle; None for a window."""
+    bits: int = BITS
+    """The size of a topic's keyspace in bits."""
     first_offset: int = 0
     most_pages: int = 40
     """A consumer that needs more pages than this is assumed never to finish."""

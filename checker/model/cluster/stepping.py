@@ -24,7 +24,6 @@ from malachi_model.checker.model.cluster.memos import (
     look_up_memo,
 )
 from malachi_model.checker.model.cluster.state import (
-    BITS,
     POLICIES,
     STALE,
     Callers,
@@ -60,14 +59,14 @@ UNMET = "that fault does not come about"
 
 def configuration_of(setup: Setup) -> Configuration:
     """Return the cluster's settings in the form that the observer uses."""
-    return Configuration(setup.options, POLICIES, 1 << BITS, setup.first_offset)
+    return Configuration(setup.options, POLICIES, 1 << setup.bits, setup.first_offset)
 
 
 def initial_parts(setup: Setup) -> Parts:
     """Return the variables of the initial state, in which all frontends know the topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
-        view, _ = vnodes.command(view, CreateTopic(topic, BITS), NOW)
+        view, _ = vnodes.command(view, CreateTopic(topic, setup.bits), NOW)
     fronts = [refreshing.journal(Frontend(setup.options, view))] * len(setup.frontends)
     history = initial_history(configuration_of(setup), setup.frontends, setup.topics)
     return (*fronts, view, Map(), Surroundings(), Callers(), history)

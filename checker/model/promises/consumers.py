@@ -9,7 +9,7 @@ from malachi_model.checker.model.promises.observation import DUPLICATE, Observat
 from malachi_model.spec.answers import Consumed, Ending, Stream, Written
 from malachi_model.spec.replies import MetadataUnavailable
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Count, Offset, Record, Skip
+from malachi_model.spec.vocabulary import Count, Offset, RangeId, Record, Skip
 
 
 def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
@@ -101,14 +101,27 @@ def mark_duplicates(
 
 
 def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
-    """Yield the skips without the offsets below `first_offset`, which never held a record."""
+    """Yield the skips without the offsets below a range's first, which never held a record."""
     for skip in skips:
-        below = observer.configuration.first_offset - skip.from_offset
-        if below <= 0 or skip.source_range_id.seq or skip.offsets is None:
+        below = _first_offset(observer, skip.source_range_id) - skip.from_offset
+        if below <= 0 or skip.offsets is None:
             yield skip
         elif skip.offsets > below:
             start, left = Offset(skip.from_offset + below), Count(skip.offsets - below)
             yield replace(skip, from_offset=start, offsets=left)
+
+
+def _first_offset(observer: Observation, range_id: RangeId) -> int:
+    """Return where a range begins. After a known hole, it may have begun again further down."""
+    first = observer.history.first_offsets.get(range_id)
+    if first is None:
+        return 0
+    return min([first, *(it.offset for it in observer.history.written if it.range_id == range_id)])
+
+
+def on_began(observer: Observation, fact: facts.Began) -> None:
+    """Record where a range begins."""
+    observer.update(first_offsets=observer.history.first_offsets.set(fact.range_id, fact.offset))
 
 
 def on_fetched(observer: Observation, _: facts.Fetched) -> None:

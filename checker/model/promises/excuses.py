@@ -4,12 +4,15 @@ Each follows from what the environment did, and never from a result of the rules
 and all of them end when service is due. `docs/reference/promises.md` shows the table.
 """
 
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple, TypeVar
 
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.observation import Observation
-from malachi_model.spec.vocabulary import RangeId
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Millis, RangeId
+
+Key = TypeVar("Key")
 
 
 class Excuse(NamedTuple):
@@ -124,10 +127,22 @@ def on_disturbed(observer: Observation, _: facts.Disturbed) -> None:
     excuse_pending(observer)
 
 
-def on_window_passed(observer: Observation, _: facts.WindowPassed) -> None:
+def on_time_passed(observer: Observation, fact: facts.TimePassed) -> None:
     """Treat a fence that is still pending after its timeout as a fault."""
-    if observer.history.closing or observer.history.fencing:
+    history = observer.history
+    pending = history.closing | history.fencing
+    waits = waits_within(history.fence_waits, pending, fact.step, fact.window)
+    observer.update(fence_waits=waits)
+    if len(waits) < len(pending):
         on_disturbed(observer, facts.Disturbed())
+
+
+def waits_within(
+    waits: Map[Key, Millis], waiting: Iterable[Key], step: Millis, window: Millis
+) -> Map[Key, Millis]:
+    """Return for how long each of `waiting` has waited after `step`, if for less than a window."""
+    longer = {each: Millis(waits.get(each, 0) + step) for each in waiting}
+    return Map((each, wait) for each, wait in longer.items() if wait < window)
 
 
 def on_changed(observer: Observation, fact: facts.Changed) -> None:

@@ -58,15 +58,28 @@ class ClockJumped:
 
 
 @dataclass(frozen=True, slots=True)
-class WindowPassed:
-    """The timeout for a fence's answer (the window) has elapsed."""
+class TimePassed:
+    """The clock has advanced by `step`. `window` is the timeout for a fence's answer."""
+
+    step: Millis
+    window: Millis
+
+
+class Waiting(NamedTuple):
+    """A produce that waits for the answer to its frontend's fence of a segment."""
+
+    frontend: str
+    segment_id: SegmentId
+    records: tuple[Record, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class StillHeld:
-    """The number of produce requests that still wait for a fence after its timeout."""
+    """The produces that still wait for a fence, after the time `step` has passed."""
 
-    count: int
+    held: tuple[Waiting, ...]
+    step: Millis
+    window: Millis
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +96,14 @@ class ServiceDue:
     ranges: frozenset[RangeId]
     """All ranges that exist."""
     now: Millis
+
+
+@dataclass(frozen=True, slots=True)
+class Began:
+    """A range begins at this offset: no record of this run was ever below it."""
+
+    range_id: RangeId
+    offset: Offset
 
 
 # Produces
@@ -442,12 +463,14 @@ class Fetched:
 class Healed:
     """The coordinator has tried to heal a segment that lost a replica.
 
-    `holders` are the segment's replicas that are up afterwards.
+    `holders` are the segment's replicas that are up afterwards. There have to be `wanted` of them,
+    if so many brokers are `live`.
     """
 
     segment_id: SegmentId
     holders: tuple[Broker, ...]
     live: tuple[Broker, ...]
+    wanted: int
 
 
 @dataclass(frozen=True, slots=True)

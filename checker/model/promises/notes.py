@@ -4,7 +4,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.promises.facts import Setting
+from malachi_model.checker.model.promises.facts import Setting, Waiting
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.answers import Written
 from malachi_model.spec.maps import Map
@@ -14,6 +14,7 @@ from malachi_model.spec.vocabulary import (
     Broker,
     ConsumeCursor,
     Millis,
+    Offset,
     PolicyName,
     RangeId,
     Record,
@@ -22,6 +23,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
     TopicPolicy,
 )
+from malachi_model.spec.vocabulary import Sequence as Number
 
 
 class Configuration(NamedTuple):
@@ -31,10 +33,7 @@ class Configuration(NamedTuple):
     policies: Map[PolicyName, TopicPolicy]
     keyspace: int
     first_offset: int = 0
-    """The offset at which a topic's first range begins.
-
-    Offsets below it never held a record, so a page that skips them reports no loss.
-    """
+    """The offset at which the first range of each initial topic begins."""
 
 
 class Bookmark(NamedTuple):
@@ -154,6 +153,15 @@ class History:
     """Whether a fault has had a lasting effect since the cluster last settled."""
     holes: frozenset[str] = frozenset()
     """The holes (known flaws of the documented protocol) that this run has triggered."""
+    fence_waits: Map[tuple[str, SegmentId], Millis] = Map()
+    """For how long each pending fence has waited, if for less than a window but for some time."""
+    produce_waits: Map[Waiting, Millis] = Map()
+    """The same for each produce that waits for a fence."""
+    first_offsets: Map[RangeId, Offset] = Map()
+    """Where each range begins that does not begin at 0.
+
+    Offsets below that never held a record, so a page that skips them reports no loss.
+    """
 
 
 def initial_history(
@@ -164,10 +172,12 @@ def initial_history(
     told = Exposure(
         options.brokers, options.broker_attributes, versions=Map(dict.fromkeys(keys, 1))
     )
+    roots = [RangeId(topic, Number(0)) for topic, _ in keys if configuration.first_offset]
     return History(
         Map(dict.fromkeys(frontends, told)),
         settings=Map(dict.fromkeys(keys, (None, configuration.keyspace))),
         confirmed=told.versions,
+        first_offsets=Map(dict.fromkeys(roots, Offset(configuration.first_offset))),
     )
 
 

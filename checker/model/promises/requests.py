@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Hashable
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import UNHEARD, may_fail
+from malachi_model.checker.model.promises.excuses import UNHEARD, may_fail, waits_within
 from malachi_model.checker.model.promises.observation import Observation
 from malachi_model.spec.answers import Lookup, Response, Retry, Spread, Timeout
 from malachi_model.spec.laws.placing import domains_of
@@ -16,7 +16,9 @@ from malachi_model.spec.vocabulary import Cursor, PolicyName, TopicName
 
 def on_still_held(observer: Observation, fact: facts.StillHeld) -> None:
     """Tell the invariants how many produces still wait after the fence's timeout."""
-    observer.answers.append(Timeout(fact.count))
+    waits = waits_within(observer.history.produce_waits, fact.held, fact.step, fact.window)
+    observer.update(produce_waits=waits)
+    observer.answers.append(Timeout(sum(each not in waits for each in fact.held)))
 
 
 def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
@@ -158,4 +160,4 @@ def on_healed(observer: Observation, fact: facts.Healed) -> None:
     """Give a healed segment's replicas to the invariants, unless this step had a fault."""
     if not observer.has_failed:
         wish = replace(placement_rules(observer, None), brokers=fact.live, min_domains=None)
-        observer.answers.append(Spread(fact.holders, wish))
+        observer.answers.append(Spread(fact.holders, replace(wish, replication_factor=fact.wanted)))

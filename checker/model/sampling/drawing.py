@@ -1,14 +1,22 @@
 """Draws a run from a seed: its cluster, its few kinds of acts and faults, and then each step.
 
 Each run leaves out most kinds, so that the others meet often (swarm testing). No start is picked
-for a known bug: every run begins with an empty cluster.
+for a known bug: every run begins with an empty cluster, or with a topic whose records have expired.
+
+These values are fixed, each for a reason:
+
+- There are two topics, two groups and up to three frontends. No rule counts them, so one more only
+  makes it rarer that two acts meet.
+- Range ids begin at 0, and a child's offsets and segments too: no history leads to other values.
+- Records differ in size only by their key. Limits of size are drawn in bytes instead.
 
 A change here gives seeds other runs, so `check` may miss what it caught: run
 `python -m bench.blind_defects` after it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
+from itertools import chain
 from random import Random
 from typing import NamedTuple, TypeVar
 
@@ -18,6 +26,7 @@ from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, 
 from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC
+from malachi_model.checker.model.sampling.arguments import with_drawn_arguments
 from malachi_model.checker.model.sampling.player import Player
 
 _CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
@@ -34,6 +43,38 @@ FEWEST_TO_LAG = 3
 """With fewer replicas, no follower can miss an acknowledged batch."""
 TRIES = 8
 """How often an act is drawn again if it offers no line."""
+WINDOWS = (1, 2, 3, 10, 60, 5000)
+"""The timeouts of a fence, in milliseconds."""
+ROLL = ("sweep_and_fence", "produce")
+CHANGES = (
+    *[ROLL] * 4,
+    *[("reshape", "produce")] * 3,
+    *[("reshape",)] * 2,
+    *[("expire",)] * 2,
+    ("sweep", "send_fences"),
+    ("drop",),
+    ("commit",),
+    ("pass_time",),
+    ("create_again", "produce"),
+    ("end_topic", "end_topic", "create", "create", "produce"),
+    ("move_topic",),
+)
+"""What one frontend does while others sleep: rows of acts, each as often as its weight says."""
+CHANGES_OF_REPLICAS = (
+    ("fail_over", "produce"),
+    ("stop_and_fail_over", "all_come_back", "produce"),
+    ("stop", "heal", "all_come_back"),
+    ("replace_replica",),
+)
+LAST_ACTS = (
+    *("produce", "produce", "produce_and_wait", "sweep", "sweep_and_fence", "reshape", "commit"),
+    *("restart", "restart", "restart", "refresh", "refresh_view", "recover"),
+)
+"""The acts that leave a frontend with state of its own: heads, counters, rolls, pending reads."""
+FIRST_ACTS = (*["refresh", "refresh_view"] * 3, "recover", "send_fences")
+"""What the timers of a frontend do when it wakes."""
+READS = ("consume_anew", "page_history", "read_history", "read_offsets", "read_at")
+"""The ways to read that a probe uses now and then, beside a consumer that goes on."""
 
 
 class Dice(Random):
@@ -57,13 +98,16 @@ class Theme(Enum):
     """One frontend does every act, on two topics, and its refreshes are slow."""
     LAGGING_FOLLOWERS = auto()
     """Followers often miss a batch, and a broker stops before the audit."""
+    SLEEPING_FRONTENDS = auto()
+    """Frontends that hold state do nothing while another makes many changes, and then act."""
 
 
 THEMES = (
-    Theme.BUSY_FRONTEND,
+    *[Theme.BUSY_FRONTEND] * 2,
     *[Theme.TWO_TOPICS] * 3,
-    *[Theme.NONE] * 8,
-    *[Theme.LAGGING_FOLLOWERS] * 4,
+    *[Theme.NONE] * 7,
+    *[Theme.LAGGING_FOLLOWERS] * 3,
+    *[Theme.SLEEPING_FRONTENDS] * 5,
 )
 """The themes, each as often as its weight says."""
 
@@ -79,25 +123,46 @@ class Mix(NamedTuple):
     fault_rate: float
     delay_rate: float
     look_rate: float
+    time_rate: float
+    """How often time passes after an act."""
+    care_rate: float
+    """How often a frontend that is behind refreshes before it acts.
+
+    Most known holes need a stale view, and a run ends at its first harm.
+    """
 
 
 def draw_cluster(dice: Dice) -> Script:
     """Draw the settings of a cluster."""
     replicas = dice.pick((1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 4, 5))
-    brokers = replicas + dice.pick((0, 1, 1, 2))
-    racks = [*"abcde"[:replicas], "a", "b"][:brokers] if dice.flip(0.15) else ()
+    brokers = replicas + dice.pick((0, 1, 1, 2, 3) if replicas > 1 else (0, 1, 1, 2))
+    domains = dice.pick((replicas, *range(1, replicas + 1)))
+    racks = _draw_racks(dice, brokers, domains) if dice.flip(0.15) else []
+    window = dice.pick(WINDOWS)
     return Script(
         brokers=brokers,
         replicas=replicas,
         frontends=dice.pick((2, 2, 2, 3)),
         vnodes=dice.pick((1, 2)),
-        roll_at=dice.pick((0, 0, 1, 2, 3)),
+        roll_at=dice.pick((0, 0, 0, 1, 1, 2, 2, 3, 5)),
         racks=" ".join(racks),
         is_hard=not racks or dice.flip(0.7),
-        leaders=dice.pick(("first", "first", "alternating")),
+        leaders=dice.pick(("first", "first", "alternating", "hashed")),
         messages="apart",
         unreliable=UNRELIABLE,
+        window=window,
+        tick=dice.pick((0, 1, window // 2, window - 1, window + 1)),
+        bits=dice.pick((1, 2, 2, 2, 2, 2, 3, 3)),
+        domains=domains if racks else 0,
     )
+
+
+def _draw_racks(dice: Dice, brokers: int, least: int) -> list[str]:
+    """Draw the rack of each broker, so that there are at least `least` racks."""
+    racks = [*"abcde"[:least]]
+    while len(racks) < brokers:
+        racks.insert(dice.pick(range(len(racks) + 1)), dice.pick("abcdef"[: least + 1]))
+    return racks
 
 
 def draw_mix(dice: Dice, script: Script) -> Mix:
@@ -119,8 +184,16 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
     troubled = frozenset(it for it in dict.fromkeys(kinds) if dice.flip(0.7 if it in own else 0.5))
     share = dice.pick((0.15, 0.3, 0.5))
     faults = frozenset(each for each in UNRELIABLE if dice.flip(share))
-    rates = dice.pick((0.15, 0.3, 0.5)), dice.pick((0.05, 0.2, 0.4)), dice.pick((0, 0.1, 0.4))
-    return Mix(acts, troubled, faults, *rates)
+    return Mix(
+        acts,
+        troubled,
+        faults,
+        fault_rate=dice.pick((0.15, 0.3, 0.5)),
+        delay_rate=dice.pick((0.05, 0.2, 0.4)),
+        look_rate=dice.pick((0, 0.1, 0.3)),
+        time_rate=dice.pick((0, 0, 0.1, 0.3)),
+        care_rate=dice.pick((0, 0, 0.7, 1)),
+    )
 
 
 def with_theme(mix: Mix, theme: Theme) -> Mix:
@@ -155,27 +228,122 @@ class Drawer:
     def play(self) -> None:
         """Play the run to the end of its audit, or to its first violation."""
         dice, player = self._dice, self._player
-        if self._theme in {Theme.TWO_TOPICS, Theme.BUSY_FRONTEND}:
+        is_sleepy = self._theme is Theme.SLEEPING_FRONTENDS
+        has_two_topics = self._theme in {Theme.TWO_TOPICS, Theme.BUSY_FRONTEND}
+        if has_two_topics or (is_sleepy and dice.flip(0.3)):
             self._begin_act("f1 creates u at once")
-        for self._time in range(dice.pick((10, 16, 24, MOST_ACTS))):
-            self._begin_act(self._draw_line())
-            self._deliver_due_messages()
-        while self._due and not player.broken:
-            self._time = min(time for _, time, _ in self._due)
-            self._deliver_due_messages()
-        stop_rate = 1 if self._theme is Theme.LAGGING_FOLLOWERS else 0.4
-        if player.script.replicas > 1 and dice.flip(stop_rate):  # the audit has to do without it
-            self._begin_act(dice.pick([*ACTS["stop"].offers(player.situation())] or [""]))
+        while dice.flip(0.4):
+            self._run_at_once("begin_at")
+        if is_sleepy:
+            for _ in range(dice.pick((1, 2, 2))):
+                self._play_a_sleep()
+        else:
+            self._play_acts(dice.pick((10, 16, 24, MOST_ACTS)))
+        self._deliver_all_messages()
+        if player.script.replicas > 1:
+            self._stop_brokers()
         player.finish()
 
+    def _play_acts(self, count: int, name: str = "") -> None:
+        """Draw some acts from the mix, for the frontend `name` or each for any frontend."""
+        dice, mix, player = self._dice, self._mix, self._player
+        for _ in range(count):
+            acting = name or self._draw_frontend()
+            line = self._draw_line()
+            is_careful = not name and "F " in line and dice.flip(mix.care_rate)
+            if is_careful and player.is_behind(acting):
+                self._run_at_once("refresh", acting)
+            self._begin_act(line, acting)
+            self._deliver_due_messages()
+            if dice.flip(mix.time_rate):
+                self._run_at_once("pass_time")
+            self._time += 1
+
+    def _stop_brokers(self) -> None:
+        """Stop some brokers that the audit has to do without, and perhaps heal their segments."""
+        dice, is_lagging = self._dice, self._theme is Theme.LAGGING_FOLLOWERS
+        count = dice.pick((1, 1, 2, 3) if is_lagging else (0, 0, 0, 0, 1, 1, 2, 3))
+        for _ in range(count):
+            self._run_at_once("stop")
+        for _ in range(dice.pick(range(count + 1))):  # the audit first brings a majority back
+            self._run_at_once("heal")
+
+    # Sleep
+
+    def _play_a_sleep(self) -> None:
+        """Give all frontends but one some state, let that one make changes, and wake the others."""
+        dice, script, names = self._dice, self._player.script, self._player.setup.frontends
+        awake = dice.pick(names)
+        sleepers = [each for each in names if each != awake]
+        changes = CHANGES + (CHANGES_OF_REPLICAS if script.replicas > 1 else ())
+        past = [dice.pick((ROLL, ROLL, dice.pick(changes))) for _ in range(dice.pick((0, 1, 1, 2)))]
+        self._make_changes(awake, [("produce",), *past])
+        for name in sleepers:
+            if dice.flip(0.9):
+                self._run_at_once("refresh", name)
+            if dice.flip(0.5):
+                self._run_at_once("produce", name)
+            self._begin_last_act(name)
+        # A change often comes twice or more, as a rule may cope with just one that it has missed.
+        kinds = [dice.pick(changes) for _ in range(dice.pick((1, 2, 2, 3)))]
+        self._make_changes(awake, [it for it in kinds for _ in range(dice.pick((1, 1, 2, 3)))])
+        if dice.flip(0.3):  # after a long sleep, all that was sealed has expired
+            self._begin_act("F expires what is more than 0 records at once", awake)
+        self._deliver_all_messages()
+        for name in sleepers:
+            if dice.flip(0.85):
+                self._run_at_once(dice.pick(FIRST_ACTS), name)
+            self._read_in_turns(awake, name)
+            self._run_at_once(dice.pick(("produce", "produce_and_wait")), name)
+            self._play_acts(dice.pick((0, 1, 2)), name)
+
+    def _make_changes(self, name: str, changes: Iterable[Sequence[str]]) -> None:
+        """Let a frontend catch up, and then run the acts of each change without faults."""
+        if self._player.is_behind(name):
+            self._run_at_once("refresh", name)
+        for each in chain.from_iterable(changes):
+            self._run_at_once(each, name)
+
+    def _begin_last_act(self, name: str) -> None:
+        """Begin an act before a sleep. Its messages often meet a fault, or wait for the end."""
+        dice, usual = self._dice, self._mix
+        self._mix = usual._replace(
+            troubled=frozenset(kinds_of_acts()),
+            faults=frozenset(UNRELIABLE),
+            fault_rate=dice.pick((0, 0.4, 0.9)),
+            delay_rate=dice.pick((0, 0, 0.5)),
+        )
+        self._begin_act(self._line_of(ACTS[dice.pick(LAST_ACTS)], is_valid=True), name)
+        self._deliver_due_messages()
+        self._mix = usual
+
+    # Acts
+
+    def _draw_frontend(self) -> str:
+        """Draw the frontend of an act."""
+        is_busy = self._theme is Theme.BUSY_FRONTEND
+        return "f1" if is_busy else self._dice.pick(self._player.setup.frontends)
+
+    def _line_of(self, act: Act, *, is_valid: bool = False) -> str:
+        """Draw a line with which an act can begin now; an empty string if there is none.
+
+        With `is_valid`, requests that have to be refused are left out.
+        """
+        if self._player.broken:
+            return ""
+        now = self._player.situation()
+        lines = [each for each in act.offers(now) if not (is_valid and each.endswith(" in vain"))]
+        return with_drawn_arguments(self._dice.pick(lines), self._dice, now) if lines else ""
+
     def _draw_line(self) -> str:
-        """Draw a script line with which an act can begin now; an empty string if none is found."""
-        dice, mix, now = self._dice, self._mix, self._player.situation()
+        """Draw the line of an act of the mix that can begin now; empty if none is found."""
+        dice, mix = self._dice, self._mix
         for _ in range(0 if self._player.broken else TRIES):
-            act = dice.pick(mix.acts if now.disks or dice.flip(0.5) else acts_of("produce"))
+            is_usual = self._player.disks or dice.flip(0.5)
+            act = dice.pick(mix.acts if is_usual else acts_of("produce"))
             if self._due and dice.flip(0.25):  # an act races best with its like
                 act = self._acts[dice.pick(self._due)[0] - 1]
-            line = dice.pick([*act.offers(now)] or [""])
+            line = self._line_of(act)
             if line.endswith((" at once", " in vain")):
                 if dice.flip(0.3):
                     return line
@@ -184,13 +352,25 @@ class Drawer:
                 return f"{line} at once" if is_atomic else line
         return ""
 
-    def _begin_act(self, line: str) -> None:
-        """Begin the act of a line, with a frontend for `F`, unless an invariant broke."""
+    def _run_at_once(self, act: str, name: str = "") -> None:
+        """Run a valid line of the named act as one step, if it offers one."""
+        if line := self._line_of(ACTS[act], is_valid=True):
+            self._begin_act(f"{line.removesuffix(' at once')} at once", name)
+
+    def _begin_act(self, line: str, name: str = "") -> None:
+        """Begin the act of a line, with `name` or any frontend for `F`, unless the run is over."""
         if line and not self._player.broken:
-            name = self._dice.pick(self._player.setup.frontends)
-            line = line.replace("F", "f1" if self._theme is Theme.BUSY_FRONTEND else name)
+            line = line.replace("F", name or self._draw_frontend())
             self._acts.append(ACTS[parse_task(line, is_atomic=False).name])
             self._run_step(RunStep(len(self._acts), line))
+
+    # Messages
+
+    def _deliver_all_messages(self) -> None:
+        """Let the messages under way arrive, each in its turn."""
+        while self._due and not self._player.broken:
+            self._time = min(time for _, time, _ in self._due)
+            self._deliver_due_messages()
 
     def _deliver_due_messages(self) -> None:
         """Deliver the due messages in a random order, and then let clients read to expose harm."""
@@ -203,21 +383,6 @@ class Drawer:
             if is_late:
                 self._suspects.append(self._player.name)
         self._probe_frontends()
-
-    def _probe_frontends(self) -> None:
-        """Let clients read at random frontends, mostly those just hit by a fault or a delay.
-
-        The next refresh may hide what a client would see now. These acts are not counted.
-        """
-        dice, player = self._dice, self._player
-        names = [each for each in sorted({*self._suspects}) if dice.flip(0.7)]
-        if dice.flip(self._mix.look_rate):
-            names.append(dice.pick(player.setup.frontends))
-        self._suspects = []
-        for name in dict.fromkeys(names):
-            topic = topic_suffix(dice.pick(player.situation().topics or [TOPIC]), "in")
-            self._begin_act(f"the consumer reads{topic} through {name} at once")
-            self._begin_act(f"{name} is asked at once")
 
     def _run_step(self, step: RunStep) -> None:
         """Run a step, and decide when each message that it has sent arrives."""
@@ -233,3 +398,37 @@ class Drawer:
         for rate in [delay_rate] * len(player.following) + [0.7] * len(player.late):
             delay = dice.pick(DELAYS) if dice.flip(rate) else 0
             self._due.append((step.act, self._time + delay, delay > 0))
+
+    # Probes
+
+    def _probe_frontends(self) -> None:
+        """Let clients read at random frontends, mostly those just hit by a fault or a delay.
+
+        The next refresh may hide what a client would see now. These acts are not counted.
+        """
+        dice, player = self._dice, self._player
+        names = [each for each in sorted({*self._suspects}) if dice.flip(0.7)]
+        if dice.flip(self._mix.look_rate):
+            names.append(dice.pick(player.setup.frontends))
+        self._suspects = []
+        for name in dict.fromkeys(names):
+            if dice.flip(0.1):
+                self._read_in_turns(dice.pick(player.setup.frontends), name)
+            elif dice.flip(0.15):
+                self._run_at_once(dice.pick(READS), name)
+            else:
+                topic = topic_suffix(dice.pick(player.situation().topics or [TOPIC]), "in")
+                self._begin_act(f"the consumer reads{topic} through {name} at once")
+            self._begin_act(f"{name} is asked at once")
+
+    def _read_in_turns(self, one: str, other: str) -> None:
+        """Let a consumer take small pages from two frontends in turn.
+
+        So its cursor meets each frontend at many places, and not only at a range's start or end.
+        """
+        dice = self._dice
+        topic = topic_suffix(dice.pick(self._player.situation().topics or [TOPIC]), "in")
+        consumer = f"consumer {dice.pick(range(2, 10))}"
+        for name in (one, other) * dice.pick((1, 2, 3)):
+            page = f"a page of {dice.pick((1, 2, 3))}"
+            self._begin_act(f"{consumer} reads {page}{topic} through {name} at once")

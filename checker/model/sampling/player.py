@@ -65,6 +65,10 @@ class Player(Cluster):
         is_idle, callers = not self.messages, self.callers
         return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
 
+    def is_behind(self, name: str) -> bool:
+        """Return whether others have changed segments or ranges since a frontend's last refresh."""
+        return bool(self._exposures[name].is_behind)
+
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
         self._running = step

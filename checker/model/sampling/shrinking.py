@@ -3,10 +3,9 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep
-from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.arguments import is_offered
 from malachi_model.checker.model.sampling.player import Played, Player
 
 Steps = Sequence[Played]
@@ -70,8 +69,7 @@ def _is_possible(step: RunStep, player: Player) -> bool:
     """Return whether a step can be taken now: its message is in transit or its act is offered."""
     if not step.line:
         return step.take_task(player.messages)[1] != player.messages
-    offered = ACTS[parse_task(step.line, is_atomic=False).name].lines(player.situation())
-    return not {step.line, step.line.removesuffix(" at once")}.isdisjoint(offered)
+    return is_offered(step.line, player.situation())
 
 
 def _run_size(player: Player) -> tuple[int, ...]:
@@ -84,8 +82,8 @@ def _run_size(player: Player) -> tuple[int, ...]:
 def _simpler_clusters(script: Script) -> Iterator[Script]:
     """Yield variants of a script with a simpler cluster, such as one with fewer brokers."""
     if script.racks:
-        yield replace(script, racks="", is_hard=True)
-    for name in ("frontends", "vnodes", "roll_at", "leaders"):
+        yield replace(script, racks="", is_hard=True, domains=0)
+    for name in ("frontends", "vnodes", "roll_at", "leaders", "tick", "window", "bits", "domains"):
         if getattr(script, name) != getattr(SIMPLEST, name):
             yield replace(script, **{name: getattr(SIMPLEST, name)})
     for replicas in () if script.racks else range(1, script.replicas + 1):

@@ -330,7 +330,7 @@ def parse_run(settings: str) -> World | str:
     before, _, steps = settings[1:].partition("steps=")
     script: dict[str, Any] = {"steps": [each.strip() for each in steps.split(";")]}
     for key, _, value in (each.partition("=") for each in before.split(",") if each):
-        is_number = re.fullmatch("[0-9]{1,3}", value)
+        is_number = re.fullmatch("[0-9]{1,9}", value)
         script[key] = int(value) if is_number else {"True": True, "False": False}.get(value, value)
     for _, reason in mistakes_in({"world": {"script": script}}):
         return reason

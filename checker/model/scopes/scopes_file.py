@@ -37,6 +37,16 @@ KEYS: Table = {
 }
 """The keys that a scope's entry may have, each with an example value of its type."""
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
+BOUNDS_OF_A_SCRIPT = {
+    "frontends": (1, 9),
+    "brokers": (1, 9),
+    "replicas": (1, 9),
+    "vnodes": (1, 2),
+    "window": (1, 999_999),
+    "tick": (0, 999_999),
+    "bits": (1, 3),  # a key is one digit, and the audit needs a key for each range
+    "domains": (0, 9),
+}
 OF_A_SCRIPT: Table = {
     **{each.name: each.default for each in fields(Script)},
     "first": [""],
@@ -234,9 +244,9 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
     yield from _unknown_words("unreliable part", script.unreliable, UNRELIABLE)
     for key, words in CHOICES.items():
         yield from _unknown_words(f"choice of {key}", [getattr(script, key)], words)
-    for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
-        if not 1 <= getattr(script, key) <= most:
-            yield key, f"`{key}` has to be from 1 to {most}"
+    for key, (least, most) in BOUNDS_OF_A_SCRIPT.items():
+        if not least <= getattr(script, key) <= most:
+            yield key, f"`{key}` has to be from {least} to {most}"
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
     if script.steps and (script.first or script.acts or script.anytime or script.unreliable):

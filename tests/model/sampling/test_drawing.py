@@ -1,0 +1,186 @@
+"""What a seed draws, and the acts and promises that the drawn values need."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.model.calls.repairs import REPAIRS, rules_with
+from malachi_model.checker.model.cluster.auditing import audit_lines
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.ordered import parse_step
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.arguments import is_offered, with_drawn_arguments
+from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.scopes.naming import name_of_run, parse_run, settings_named
+from malachi_model.reference import coordinating, rolling
+from malachi_model.reference.vnodes import merged
+
+DOCUMENTED, REPAIRED = rules_with(frozenset()), rules_with(frozenset(REPAIRS))
+LOST_FENCE = ("f1 produces a0 at once", "f1 rolls at once, but the fence is lost")
+HELD = ("f1 produces a0 at once", "f1 rolls at once, but seal_segment is lost")
+HELD += ("f1 produces c0 at once",)
+
+
+def played(*lines, rules=DOCUMENTED, **settings):
+    player = Player(Script(messages="apart", **settings), rules)
+    for number, line in enumerate(lines, 1):
+        assert not player.broken
+        player.play(parse_step(f"{number}: {line}"))
+    return player
+
+
+def broken_at_the_end(*lines, **settings):
+    player = played(*lines, **settings)
+    player.finish()
+    return player.broken
+
+
+def test_each_drawn_cluster_can_be_named_as_a_scope():
+    scripts = [draw_cluster(Dice(seed)) for seed in range(100)]
+
+    for each in scripts:
+        script = replace(each, steps=("1: time passes by 7",), unreliable=())
+        assert settings_named(name_of_run(script, ())).script == script
+    assert {(it.tick > it.window) - (it.tick < it.window) for it in scripts if it.tick} == {
+        -1,
+        0,
+        1,
+    }
+
+
+@pytest.mark.parametrize("setting", ["window=0", "bits=4", "domains=10"])
+def test_a_setting_out_of_its_bounds_is_refused(setting):
+    assert " has to be from " in parse_run(f":{setting},steps=1: time passes")
+
+
+def test_a_line_with_drawn_arguments_still_counts_as_offered():
+    """The shrinker leaves out an act that is not offered."""
+    dice, lines = Dice(1), set()
+    rolled = played("f1 creates u", "f1 produces a0 at once", "f1 rolls at once", window=10, bits=3)
+    now = rolled.situation()
+    for act in ACTS.values():
+        for line in [*act.lines(now)][:16]:
+            drawn = with_drawn_arguments(line, dice, now)
+            lines |= {drawn} - {line}
+
+            assert is_offered(drawn, now), drawn
+    for words in ("produces", "pages of", "older than", "bytes", "jumps", "begins at"):
+        assert any(re.search(words, each) for each in lines), words
+    assert not is_offered("f1 drops r0.s1", now)
+    assert not is_offered("t begins at offset 9 in segment 9 at once", now)
+
+
+@pytest.mark.slow
+def test_the_first_runs_have_large_numbers_and_every_kind_of_step_of_time():
+    starts, numbers, steps = set(), set(), set()
+    for seed in range(60):
+        dice = Dice(seed)
+        player = Player(draw_cluster(dice), DOCUMENTED)
+        Drawer(dice, player).play()
+        for each, segment in merged(player.control).segments.items():
+            starts.add(segment.start_offset)
+            numbers.add(each.seq)
+        window = player.script.window
+        for each in player.played:
+            if said := re.match(r"time passes(?: by (\d+))?", each.step.line):
+                steps.add((int(said[1] or window) > window) - (int(said[1] or window) < window))
+
+    assert min(max(starts), max(numbers)) > 2**15
+    assert steps == {-1, 0, 1}
+
+
+@pytest.mark.parametrize("rules", [DOCUMENTED, REPAIRED], ids=["documented", "repaired"])
+def test_an_old_topic_goes_on_at_its_offset_and_only_real_losses_count(rules):
+    lines = ("t begins at offset 999 in segment 9 at once", "f2 produces a0 at once")
+    lines += ("f2 rolls at once", "f2 produces c0 at once", "f2 drops r0.s9 at once")
+    player = played(*lines, rules=rules)
+    segments = merged(player.control).segments
+    player.finish()
+
+    assert [(each.seq, one.start_offset) for each, one in segments.items()] == [(10, 1000)]
+    assert not player.broken
+
+
+def test_a_topic_with_records_does_not_begin_again():
+    player = played("f1 produces a0 at once", "t begins at offset 9 in segment 9 at once")
+
+    assert [each.seq for each in merged(player.control).segments] == [0]
+
+
+def test_a_timer_that_is_faster_than_the_window_must_not_put_off_a_retry():
+    def restart_each_wait(front, now, retry_after):
+        front, sent = rolling.fences_to_send(front, now, retry_after)
+        owed = {at: replace(each, fence_sent_at=now) for at, each in front.rolling.items()}
+        return replace(front, rolling=front.rolling.update(owed)), sent
+
+    starving = replace(DOCUMENTED, fences_to_send=restart_each_wait)
+
+    assert not broken_at_the_end(*LOST_FENCE, window=10, tick=3)
+    assert not broken_at_the_end(*LOST_FENCE, rules=starving, window=10)
+    assert broken_at_the_end(*LOST_FENCE, rules=starving, window=10, tick=3) == {
+        "no_record_outlives_its_retention"
+    }
+
+
+def test_a_produce_waits_for_one_window_in_all_however_small_the_steps_of_time():
+    def wait_longer(front, range_id, segment_id, now, window):
+        return rolling.is_awaiting_fence(front, range_id, segment_id, now, window + 1)
+
+    patient = replace(DOCUMENTED, is_awaiting_fence=wait_longer)
+    steps = (*HELD, "time passes by 4", "time passes by 5")
+
+    assert played(*steps, window=10).callers.held
+    assert not played(*steps, "time passes by 1", window=10).callers.held
+    assert played(*steps, "time passes by 1", rules=patient, window=10).broken == {
+        "no_producer_waits_for_ever"
+    }
+
+
+def test_a_new_fence_gives_a_waiting_produce_a_new_window():
+    again = "f1 rolls at once, but seal_segment is lost"
+    player = played(*HELD, "time passes by 5", again, "time passes by 5", window=10)
+
+    assert player.callers.held
+    assert not player.broken
+
+
+def test_a_pending_fence_excuses_requests_only_after_a_whole_window():
+    lines = ("f1 produces a0 at once", "f1 rolls", "time passes by 9")
+
+    assert not played(*lines, window=10).history.is_disturbed
+    assert played(*lines, "time passes by 1", window=10).history.is_disturbed
+
+
+def test_healing_is_demanded_with_two_dead_replicas(monkeypatch):
+    lines = ("f1 produces a0 at once", "f1 rolls at once", "b1 stops", "b2 stops")
+    lines += ("f1 heals at once", "f1 heals at once")
+    usual = coordinating.healing_candidates
+
+    def only_with_a_majority(metadata, live):
+        replicas = {each: {*one.replica_set} for each, one in metadata.segments.items()}
+        return [it for it in usual(metadata, live) if len(replicas[it[0]] & {*live}) > 1]
+
+    healed = played(*lines, brokers=5, replicas=3)
+    monkeypatch.setattr(coordinating, "healing_candidates", only_with_a_majority)
+
+    assert not healed.broken
+    assert [{*it.replica_set} for it in merged(healed.control).segments.values()] == [
+        {"b3", "b4", "b5"}
+    ]
+    assert played(*lines[:-1], brokers=5, replicas=3).broken == {
+        "records_are_kept_where_the_operator_asked"
+    }
+
+
+@pytest.mark.parametrize("is_hard", [True, False])
+def test_the_audit_writes_before_and_after_it_restores_racks_and_policies(is_hard):
+    player = played("f1 binds t to zones", brokers=2, replicas=2, racks="a b", is_hard=is_hard)
+    lines = [*audit_lines(player.situation())]
+    writes = [at for at, each in enumerate(lines) if " produces " in each]
+    player.finish()
+
+    assert writes[0] < lines.index("f2 binds t to nothing") < writes[-1]
+    assert not player.broken
+    assert len(player.history.acknowledged) == (2 if is_hard else 4)
