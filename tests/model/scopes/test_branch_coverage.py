@@ -33,7 +33,7 @@ of a head without replicas or entry, and to the order to delete a copy that neve
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
 """The audit's own act, the messages of today's callers, and a step that a script has wrong."""
 WITHIN_A_STEP = {
-    *("has_healed", "has_settled", "release", "sweep_again"),
+    *("has_healed", "finish_settling", "has_settled", "release", "sweep_again"),
     *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),
 }
 """These run within another step, such as the last of a write-back, and are not counted."""
