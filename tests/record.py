@@ -35,6 +35,7 @@ NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/model/scopes/layers.txt", "checker/model/scopes/counts.txt"),
     *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
+    "checker/model/findings/recorded_rules.zip",
 )
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""

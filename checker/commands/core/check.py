@@ -73,8 +73,15 @@ if TYPE_CHECKING:
     "--record",
     "is_recording",
     is_flag=True,
-    help="Update the recorded numbers of states and of invariant checks, unless an"
-    " invariant breaks. Needs a checkout.",
+    help="Update the recorded numbers of states and of invariant checks, and after a whole check"
+    " the recorded rules, unless an invariant breaks. Needs a checkout.",
+)
+@click.option(
+    "--record-rules",
+    "records_rules",
+    is_flag=True,
+    help="First make the current rules the recorded ones, with which known holes are confirmed."
+    " Only for an edit that moves a known hole on purpose. Needs a checkout.",
 )
 @click.option(
     "--without",
@@ -119,6 +126,7 @@ def check(
     junit: Path | None,
     markdown: Path | None,
     form: options.Format,
+    records_rules: bool = False,
     **given: Any,  # noqa: ANN401 - the options of a search
 ) -> int:
     """Check every invariant in every reachable state of each SCOPE.
@@ -128,7 +136,7 @@ def check(
 
     Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
     every defect and finding still gives its recorded result. It also plays a fixed set of random
-    runs of the repaired protocol and of the target, unless you limit the search or choose only some
+    runs of each of the three protocols, unless you limit the search or choose only some
     repairs. With --protocol, it checks that protocol alone.
 
     If an invariant breaks, you see a counterexample at once, and at the end the shortest one with
@@ -142,7 +150,7 @@ def check(
 
     given["workers"] = given["workers"] or cores()
     WATCHDOG.limit(max_seconds)
-    if is_recording and working_copy().resolve() != INSTALLED:
+    if (is_recording or records_rules) and working_copy().resolve() != INSTALLED:
         raise CommandError(
             f"--record would write to {INSTALLED}, and not to this checkout:"
             " run `make setup` in it, and then its .venv/bin/malachi-model"
@@ -195,11 +203,13 @@ def check(
     run.has_records = data == "explicit" and not is_partial
     run.is_brief = form == "text" and not (is_verbose or junit or is_fail_fast)
     is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
-    if not (is_limited or is_documented):
+    if not is_limited:
         run.campaigns = check_campaigns.campaigns_for(
-            level or Level.QUICK, repairs, folder, is_target=is_target
+            level or Level.QUICK, repairs, folder, is_target=is_target, is_documented=is_documented
         )
     chosen = run.claim_share(chosen)
+    if records_rules:
+        check_run.record_rules()
     return search_and_report(run, chosen, shard, junit, markdown)
 
 

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     )
 
 RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
-"""How many random runs a check of each level plays."""
+"""How many random runs of the repaired protocol a check of each level plays."""
+DOCUMENTED_SHARE = 1.5
+"""The documented protocol gets more runs than that, because many of them end at a known hole."""
 TARGET_RUNS = {Level.QUICK: 1_500, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
 
@@ -97,6 +99,15 @@ class Campaigns:
         """Whether the target's seed 0 is played here, and not by another shard."""
         return any(each.is_target and 0 in each.seeds for each in self.campaigns)
 
+    @property
+    def has_passed_documented_runs(self) -> bool:
+        """Whether all runs of the documented protocol were played here, and none has failed."""
+        return any(
+            each.sampled.is_complete and each.sampled.tally.failing is None
+            for each in self.campaigns
+            if each.json_field == "documented_sampled" and each.sampled and each.seeds.step == 1
+        )
+
     def keep_share(self, shard: Shard) -> None:
         """Drop the seeds that the other shards play."""
         for each in self.campaigns:
@@ -113,7 +124,8 @@ class Campaigns:
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         campaign = next(each for each in self.campaigns if each.owns(sample))
-        campaign.tallies[campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE] = tally
+        index = campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE
+        campaign.tallies[index] = tally.after_experiments()
         if random_runs.is_failure_settled(campaign.tallies):
             self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
 
@@ -175,15 +187,27 @@ def seeds_for(level: Level, repairs: Collection[str]) -> range:
 
 
 def campaigns_for(
-    level: Level, repairs: Collection[str], folder: Path | None, *, is_target: bool
+    level: Level,
+    repairs: Collection[str],
+    folder: Path | None,
+    *,
+    is_target: bool,
+    is_documented: bool = False,
 ) -> Campaigns:
-    """Return the campaigns of a check; `repairs` or `is_target` chooses one protocol."""
-    from malachi_model.checker.commands.core.random_runs import REPAIRED, TARGET  # noqa: PLC0415 - slow to import
+    """Return the campaigns of a check; `repairs` or one of the flags chooses one protocol."""
+    from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-    repaired_seeds = range(0) if is_target else seeds_for(level, repairs)
-    target_seeds = range(0 if repairs else TARGET_RUNS[level])
-    campaigns = [
-        Campaign(REPAIRED, repaired_seeds, "sampled"),
-        Campaign(TARGET, target_seeds, "target_sampled", " of the target", is_target=True),
-    ]
+    is_whole = not (repairs or is_target or is_documented)
+    campaigns = []
+    if is_whole or repairs:
+        campaigns.append(Campaign(random_runs.REPAIRED, seeds_for(level, repairs), "sampled"))
+    if is_whole or is_documented:
+        seeds = range(int(RUNS[level] * DOCUMENTED_SHARE))
+        suffix = " of the documented protocol"
+        campaigns.append(Campaign(random_runs.DOCUMENTED, seeds, "documented_sampled", suffix))
+    if is_whole or is_target:
+        seeds = range(TARGET_RUNS[level])
+        campaigns.append(
+            Campaign(random_runs.TARGET, seeds, "target_sampled", " of the target", is_target=True)
+        )
     return Campaigns([each for each in campaigns if each.seeds], folder)

@@ -44,6 +44,7 @@ from malachi_model.checker.support.error_reports import show_error
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.recorded_rules import record_rules
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
@@ -409,6 +410,8 @@ class CheckRun(CheckState):
         has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
         if has_failed:
             complain("nothing is recorded, because the check has failed")
+        elif self.campaigns.has_passed_documented_runs:
+            record_rules()
         for at, (scope, report) in enumerate(self.reports):
             if not has_failed and record_sizes({scope.name: report}):
                 size = Size(report.states, report.transitions, report.depth)

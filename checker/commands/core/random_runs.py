@@ -32,6 +32,7 @@ from malachi_model.checker.support.wording import counted
 
 Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 """Plays samples, and yields the index and the tally of each as it ends."""
+DOCUMENTED = Protocol(frozenset())
 REPAIRED = Protocol(frozenset(REPAIRS))
 TARGET = TargetProtocol()
 SAMPLE = 20
@@ -82,7 +83,7 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
     ended: dict[int, Tally] = {}
     with progress_line() as show, closing(playing(samples)) as tallies:
         for at, tally in tallies:
-            ended[at] = tally
+            ended[at] = tally.after_experiments()
             if show is not None:
                 show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
             if is_failure_settled(ended) or is_time_up(ended):

@@ -61,6 +61,15 @@ class Tolerance(NamedTuple):
         """Return a tolerance in which each hole may break these invariants too."""
         return Tolerance(tuple((hole, (*breaks, *invariants)) for hole, breaks in self.holes))
 
+    def not_tolerating(self, invariants: frozenset[str]) -> "Tolerance":
+        """Return a tolerance in which no hole may break these invariants."""
+        return Tolerance(
+            tuple(
+                (hole, tuple(each for each in breaks if each not in invariants))
+                for hole, breaks in self.holes
+            )
+        )
+
     def holes_of(self, invariant: str, opened: frozenset[str]) -> tuple[str, ...]:
         """Return the holes that the run has triggered (`opened`) and that can break `invariant`."""
         return tuple(it for it, breaks in self.holes if it in opened and invariant in breaks)

@@ -3,7 +3,7 @@
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
 from malachi_model.checker.model.calls.repairs import rules_with
@@ -15,6 +15,7 @@ from malachi_model.checker.model.network.actions import Ask
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
 from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
+from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.model.sampling.shrinking import Shrinker, script_of
@@ -25,7 +26,7 @@ from malachi_model.checker.support.errors import FailedRun, ModelError
 from malachi_model.checker.support.processes import REQUEST
 
 # They change no tally, or cut a sample short, which is then not cached.
-_CACHE_IGNORES = ("REQUEST", "call_model_function", "collector_paused", "time")
+_CACHE_IGNORES = ("REQUEST", "call_model_function", "collector_paused", "time", "wrongly_excused")
 
 TRACED = 5
 """The invariants of the rules are checked in each run whose seed is a multiple of this."""
@@ -49,6 +50,16 @@ class Tally:
     """For each race of the target protocol, the number of runs that have reached it."""
     served: int = 0
     """In how many runs of the target protocol service was due, and so was judged."""
+    excused: dict[int, Excused] = field(default_factory=dict)
+    """By seed, the runs that known holes excuse, as long as `after_experiments` has not run."""
+
+    def after_experiments(self) -> "Tally":
+        """Return the tally of a sample, in which a run that is wrongly excused has failed.
+
+        This is no part of playing a sample, which may happen on another machine and is cached.
+        """
+        wrong = (seed for seed, run in self.excused.items() if wrongly_excused(run))
+        return replace(self, failing=next(wrong, self.failing), excused={})
 
     @staticmethod
     def sum_of(tallies: Iterable["Tally"]) -> "Tally":
@@ -99,6 +110,10 @@ class Protocol:
 
     def new_violations(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, apart from those that its holes explain."""
+        return self._unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
+
+    def _unexplained(self, player: Player) -> frozenset[str]:
+        """Return the invariants that a run breaks, and that none of its open holes can break."""
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
 
@@ -109,9 +124,11 @@ class Protocol:
         tally.acts += sum(bool(each.step.line) for each in player.played)
         tally.steps += len(player.played)
         tally.reached |= player.reached
-        if self.new_violations(player):
+        if self._unexplained(player):
             tally.failing = seed
             return
+        if excused := excused_in(player, self.tolerance):
+            tally.excused[seed] = excused
         hole_of = partial(self.tolerance.hole_of, opened=player.history.holes)
         tally.holes.update({*filter(None, map(hole_of, player.broken))})
 

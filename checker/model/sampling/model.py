@@ -12,17 +12,22 @@ from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.experiments import unexcused_in
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import first_violation, laws_in_force
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.vnodes import merged
+
+_CACHE_IGNORES = ("unexcused_in",)  # the verdict of a single run is never cached
 
 
 def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) -> Model:
     """Return the model of one fixed run, with every invariant that a random run checks."""
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
     space = OrderedSpace(script, stepper)
-    space.add_violations(*first_violation(script, rules))
+    unexcused = unexcused_in(script, rules, tolerance)
+    space.add_violations(*first_violation(script, rules, unexcused))
+    tolerance = tolerance.not_tolerating(unexcused)
     others = {each: all_invariants()[each] for each in sorted(laws_in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)
 

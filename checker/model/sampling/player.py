@@ -5,7 +5,7 @@ It gives the verdicts of the search's `Stepper`, but memoises nothing: long runs
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
@@ -45,6 +45,11 @@ class Player(Cluster):
         self.played: list[Played] = []
         self._running: RunStep | str = "the cluster starts"
         self.broken: frozenset[str] = frozenset()
+        self.doubted: frozenset[str] = frozenset()
+        """The invariants of the rules that broke where a known hole may be the cause.
+
+        They do not end the run. Only a `TracedPlayer` checks them.
+        """
         self.is_audited = False
         self.unmet: dict[RunStep, tuple[str, ...]] = {}
         """The steps whose message or fault did not come about, with the faults that could have."""
@@ -81,6 +86,14 @@ class Player(Cluster):
         self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
         if step.line:
             self.used = self.used.after(task, self.setup.frontends)
+
+    def play_script(self) -> Self:
+        """Run the script's steps and the audit, until an invariant breaks."""
+        for line in self.script.steps:
+            if not self.broken:
+                self.play(parse_step(line))
+        self.finish()
+        return self
 
     def finish(self) -> None:
         """Deliver the remaining messages and run the final audit, until an invariant breaks."""

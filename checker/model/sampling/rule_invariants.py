@@ -5,7 +5,6 @@ from functools import cache
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.events import Traced
-from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import POLICIES, Task
 from malachi_model.checker.model.findings.holes import open_holes
@@ -102,10 +101,21 @@ def _open_findings(repairs: frozenset[str]) -> frozenset[str]:
 
 
 class TracedPlayer(Player, Traced):
-    """A player that also judges each call, until a known hole opens. It is half as fast."""
+    """A player that also judges each call. It is half as fast.
 
-    def __init__(self, script: Script, rules: Rules, without: Collection[str] = ()) -> None:
+    Once a known hole is open, a broken invariant of the rules is only `doubted`, unless it is one
+    of `unexcused`.
+    """
+
+    def __init__(
+        self,
+        script: Script,
+        rules: Rules,
+        without: Collection[str] = (),
+        unexcused: Collection[str] = (),
+    ) -> None:
         super().__init__(script, rules, without)
+        self._unexcused = unexcused
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
         self._judge.broken |= {
@@ -117,24 +127,24 @@ class TracedPlayer(Player, Traced):
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run and judge one step as `Player` does, and check the invariants of the rules too."""
         sent, found = super().run_and_judge(task), set[str]()
-        for event, after, also in () if self.history.holes else self.events:
+        for event, after, also in self.events:
             for invariant, findings in self._judge.check_event(event, self._before, after, also):
-                if _open_findings(self.rules.repairs).isdisjoint(findings):
-                    found.add(invariant.__name__)
+                is_known = not _open_findings(self.rules.repairs).isdisjoint(findings)
+                name = invariant.__name__
+                if (is_known or self.history.holes) and name not in self._unexcused:
+                    self.doubted |= {name}
+                else:
+                    found.add(name)
             self._before = after
         self.events.clear()
         self.broken |= found.difference(self._without)
         return sent
 
 
-def first_violation(script: Script, rules: Rules) -> tuple[int, frozenset[str]]:
+def first_violation(script: Script, rules: Rules, unexcused: Collection[str] = ()) -> tuple[int, frozenset[str]]:
     """Return how many transitions precede a run's last, and the rules' invariants that it breaks.
 
     A run ends at its first violation. The whole audit counts as one transition.
     """
-    player = TracedPlayer(script, rules)
-    for line in script.steps:
-        if not player.broken:
-            player.play(parse_step(line))
-    player.finish()
+    player = TracedPlayer(script, rules, unexcused=unexcused).play_script()
     return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()

@@ -1,0 +1,85 @@
+"""Decides by experiment whether a known hole is really the cause of a run's violations.
+
+The detectors of holes watch the rules that are being checked. So a new bug can trigger a detector,
+or do its harm in a run in which a hole happens to be open. While the rules are the recorded ones,
+the detectors are believed. After an edit, each run that they excuse is played again:
+
+1. On the recorded rules. If these break the same invariant, the violation is known. If they break
+   none, the edit has done the harm.
+2. If that tells nothing, as when the recorded rules send other messages, with the repairs of the
+   hole. The violation is known if it goes away. This is the weaker test, because a repair can also
+   hide a new bug.
+"""
+
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.repairs import rules_with, with_dependencies
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.sampling.replaying import Replay, replay_on_recorded_rules
+from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
+from malachi_model.checker.model.sampling.shrinking import script_of
+from malachi_model.checker.support.recorded_rules import are_rules_edited
+
+
+class Excused(NamedTuple):
+    """A run with violations that the detectors attribute to known holes."""
+
+    replay: Replay
+    harms: frozenset[str]
+    """The excused invariants at which the run has ended."""
+    holes: frozenset[str]
+    """The holes that excuse them."""
+    doubted: frozenset[str]
+    """The invariants of the rules that broke on the way: see `Player.doubted`."""
+
+
+def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
+    """Return what the known holes excuse in a finished run, or None if that is nothing."""
+    by_harm = {each: tolerance.holes_of(each, player.history.holes) for each in player.broken}
+    harms = frozenset(name for name, holes in by_harm.items() if holes)
+    if not (harms or player.doubted):
+        return None
+    replay = Replay(script_of(player), player.rules.repairs, is_traced=bool(player.doubted))
+    return Excused(replay, harms, frozenset().union(*by_harm.values()), player.doubted)
+
+
+def wrongly_excused(excused: Excused | None) -> frozenset[str]:
+    """Return the excused invariants that an edit of the rules has broken, and no known hole."""
+    if excused is None or not are_rules_edited():
+        return frozenset()
+    before = replay_on_recorded_rules(excused.replay)
+    if before is not None and before.is_same_run and not before.broken:
+        return excused.harms | (excused.doubted - before.doubted)
+    if before is not None and before.broken & excused.harms:
+        return frozenset()
+    return _surviving_the_repairs(excused)
+
+
+def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozenset[str]:
+    """Play the one run of a script, and return the invariants that it is wrongly excused for."""
+    if not (tolerance.holes and are_rules_edited()):
+        return frozenset()
+    return wrongly_excused(excused_in(TracedPlayer(script, rules).play_script(), tolerance))
+
+
+def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
+    """Return the harms that a run does even with the repairs of its holes.
+
+    The repaired run may meet other holes. Their repairs are then added too.
+    """
+    script, repairs, _ = excused.replay
+    holes, harms = excused.holes, excused.harms
+    while harms:
+        needed = [repair for each in CAUSES if each.name in holes for repair in each.repairs]
+        if repairs.issuperset(needed):
+            break
+        repairs = frozenset(with_dependencies([*repairs, *needed]))
+        player = Player(script, rules_with(repairs)).play_script()
+        if player.unmet:
+            return frozenset()
+        holes, harms = player.history.holes, harms & player.broken
+    return frozenset() if holes else harms

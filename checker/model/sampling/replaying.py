@@ -1,0 +1,107 @@
+"""Plays a run again, on the recorded rules.
+
+They run in a process of their own, in which the whole checker imports them.
+"""
+
+import atexit
+import os
+import pickle
+import subprocess
+import sys
+from contextlib import suppress
+from functools import cache
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
+from malachi_model.checker.support.output import complain
+
+PROGRAM = f"""
+import sys
+sys.path[:] = sys.argv[1:]
+from malachi_model.checker.support.recorded_rules import import_recorded_rules
+import_recorded_rules()
+from {__name__} import serve_replays
+serve_replays()
+"""
+
+
+class Replay(NamedTuple):
+    """A request to play a run again."""
+
+    script: Script
+    repairs: frozenset[str]
+    is_traced: bool
+    """Whether the invariants of the rules are checked too."""
+
+
+class Replayed(NamedTuple):
+    """How a run has ended when it was played again."""
+
+    broken: frozenset[str]
+    doubted: frozenset[str]
+    is_same_run: bool
+    """Whether each message and each fault of the script came about."""
+
+
+def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
+    """Play a run on the recorded rules; return None if they cannot play it."""
+    process = _replaying_process(os.getpid())
+    assert process.stdin is not None, "it has a pipe"
+    assert process.stdout is not None, "it has a pipe"
+    try:
+        pickle.dump(replay, process.stdin)
+        process.stdin.flush()
+        answer: Replayed | None = pickle.load(process.stdout)  # noqa: S301 - from our own process
+    except (OSError, EOFError, pickle.UnpicklingError):
+        answer = None  # the checker imports something that the recorded rules lack
+    if answer is None:
+        _warn_once()
+    return answer
+
+
+@cache
+def _warn_once() -> None:
+    complain(
+        "the recorded rules cannot play some runs. There, a violation counts as known if the"
+        " repair of its hole ends it. `check --record` records the rules anew."
+    )
+
+
+@cache
+def _replaying_process(_parent: int) -> subprocess.Popen[bytes]:
+    """Start the process of the recorded rules. A forked process starts one of its own."""
+    process = subprocess.Popen(  # noqa: S603 - our own program
+        [sys.executable, "-c", PROGRAM, *sys.path],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,  # Ctrl-C is for the command, which still needs answers
+    )
+    atexit.register(_end_process, process)
+    return process
+
+
+def _end_process(process: subprocess.Popen[bytes]) -> None:
+    process.kill()
+    with suppress(OSError):
+        process.communicate()
+
+
+def serve_replays() -> None:
+    """Answer each `Replay` on standard input with its `Replayed`, or None, until the input ends."""
+    while sys.stdin.buffer.peek():  # type: ignore[attr-defined]
+        request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
+        pickle.dump(_replayed(request), sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+
+
+def _replayed(replay: Replay) -> Replayed | None:
+    kind = TracedPlayer if replay.is_traced else Player
+    try:
+        player = kind(replay.script, rules_with(replay.repairs)).play_script()
+    except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer
+        return None
+    return Replayed(player.broken, player.doubted, is_same_run=not player.unmet)

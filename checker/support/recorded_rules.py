@@ -1,0 +1,72 @@
+"""The recorded rules: a copy of the modules of `reference` as `check --record` last accepted them.
+
+They show whether a run did harm before an edit, too. The copy ships with the package, because a
+wheel has no git history, and in CI the edit is already committed. It is a zip file, which Python
+can import, and which a search or a replacement in the source does not touch.
+"""
+
+import ast
+from collections.abc import Mapping
+from functools import cache
+from importlib import import_module
+from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
+
+from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.definitions import parse_stripped
+from malachi_model.checker.support.exits import CommandError
+
+PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
+
+
+def current_sources() -> dict[str, bytes]:
+    """Return the modules of the documented and the repaired protocol, by file name."""
+    files = sorted((INSTALLED / "reference").glob("[!._]*.py"))
+    return {each.name: each.read_bytes() for each in files}
+
+
+def recorded_sources() -> Mapping[str, bytes]:
+    """Return the recorded modules, by file name. Raises CommandError if they cannot be read."""
+    try:
+        with ZipFile(PATH) as archive:
+            return {name: archive.read(name) for name in archive.namelist()}
+    except (OSError, BadZipFile) as error:
+        raise CommandError(
+            f"{PATH} cannot be read ({error}): restore it, or run"
+            " `malachi-model check --record-rules`"
+        ) from None
+
+
+@cache
+def are_rules_edited() -> bool:
+    """Return whether the rules differ from the recorded ones in more than comments and types."""
+    current, recorded = current_sources(), recorded_sources()
+    return current.keys() != recorded.keys() or any(
+        source != recorded[name] and _code_in(source) != _code_in(recorded[name])
+        for name, source in current.items()
+    )
+
+
+def _code_in(source: bytes) -> str:
+    return ast.dump(parse_stripped(source.decode("utf-8-sig", "replace"), is_typed=False))
+
+
+def record_rules() -> None:
+    """Make the current rules the recorded ones. Raises CommandError if that fails."""
+    sources = current_sources()
+    try:
+        if recorded_sources() == sources:
+            return
+    except CommandError:
+        pass  # a damaged record is replaced
+    try:
+        with ZipFile(PATH, "w") as archive:
+            for name, source in sources.items():
+                archive.writestr(ZipInfo(name), source, ZIP_DEFLATED)  # a `ZipInfo` has no date
+    except OSError as error:
+        raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
+    are_rules_edited.cache_clear()
+
+
+def import_recorded_rules() -> None:
+    """Let this process, which has not yet imported any rule, import the recorded ones instead."""
+    import_module("malachi_model.reference").__path__.insert(0, str(PATH))
