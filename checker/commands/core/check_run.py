@@ -221,6 +221,8 @@ class CheckRun(CheckState):
                 self.finish_random_runs(playing)
             else:
                 self.campaigns.drop_results()
+            if self.lists_branches and playing is None and self.can_use_cache:
+                self.untaken = self.searches.untaken_branches()
             if self.is_recording:
                 self.record_results()
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)

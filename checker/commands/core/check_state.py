@@ -12,6 +12,7 @@ from malachi_model.checker.commands.core.check_campaigns import (
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.scopes.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.edits import Edit
 from malachi_model.checker.support.error_reports import ErrorReport, error_report
@@ -58,6 +59,8 @@ class CheckState:
     """Whether to stop at the first broken invariant."""
     campaigns: Campaigns = field(default_factory=Campaigns)
     """The random runs, and their results."""
+    untaken: list[Branch] | None = None
+    """The branches of the reference that no scope or random run has taken, if that is measured."""
     is_violation_shown: bool = False
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
@@ -103,6 +106,12 @@ class CheckState:
         """Whether a search or a random run has broken an invariant so far."""
         reports = (*self.ahead.values(), *(report for _, report in self.reports))
         return self.campaigns.failed_run is not None or any(each.trace for each in reports)
+
+    @property
+    def lists_branches(self) -> bool:
+        """Whether the report lists the branches of the reference that were never taken."""
+        is_whole = self.campaigns.has_passed_documented_runs and not self.is_broken
+        return self.is_verbose and is_whole
 
     @property
     def can_use_cache(self) -> bool:

@@ -9,6 +9,8 @@ from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.modes import mode_in_words
+from malachi_model.checker.search.branch_probes import Branch
+from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.wording import counted
 
 
@@ -33,6 +35,8 @@ def report_lines(
         yield f"mode {mode_in_words('authoritative')}"
     if run.is_verbose:
         yield from run.campaigns.race_lines()
+    if run.lists_branches:
+        yield from _branch_lines(run.untaken)
     sampled = run.campaigns.lines()
     yield from () if run.verdict == "holds" else sampled
     if run.verdict == "holds":
@@ -101,3 +105,14 @@ def _totals_line(run: CheckState) -> str:
         holes_phrase(run.reports, run.expected) if run.display_verdict == "holds" else ""
     )
     return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}"
+
+
+def _branch_lines(untaken: Sequence[Branch] | None) -> Iterator[str]:
+    """Yield the branches of the reference that no scope or random run has taken."""
+    if untaken is None:
+        yield "Branches of reference/ were not measured: that needs the cache, and one machine."
+        return
+    yield f"Branches of reference/ (without target/) that no scope or run reached: {len(untaken)}"
+    for each in untaken:
+        place = path_in_model(each.file) or each.file
+        yield f"  {place}:{each.line} in {each.function}: {each.missing}"

@@ -11,6 +11,7 @@ from operator import call
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.scopes.naming import model_of_scope
+from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
@@ -85,7 +86,8 @@ class Searches(ExitStack):
         # The target's code is in the keys of its own scopes only, and is hashed from memory.
         import_module("malachi_model.checker.model.network.scope_model")
         try:
-            return VerdictCache((model_of_scope, build_model), RULES, runner=__name__)
+            root = model_of_scope, build_model
+            return VerdictCache(root, RULES, runner=__name__, probed=f"{PROJECT}reference.")
         except UnknownValueError as error:
             self._warn_uncached(str(error))
             return None
@@ -125,6 +127,15 @@ class Searches(ExitStack):
         described = type(sample).play, sample.repairs, sample.target, repr(sample.seeds)
         stored: Tally | None = self._cached_result(sample, described)
         return stored
+
+    def untaken_branches(self) -> list[Branch] | None:
+        """Return the branches of the reference that no search or random run so far has taken.
+
+        They are stored with each result in the cache. Returns None if one is not there.
+        """
+        if self._verdict_cache is None or not self._keys:
+            return None
+        return self._verdict_cache.untaken_branches(self._keys.values())
 
     def _is_unaffected(self, job: Job) -> bool:
         """Return whether the last search of the job's group ran no function that was edited since.
