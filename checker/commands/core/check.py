@@ -197,6 +197,7 @@ def check(
         for scope in chosen:
             check_run.search_options_for(scope.build(), None, given)
     run.is_audited, run.most_traces = is_audited, most_traces or 1
+    run.records_rules = records_rules
     run.is_verbose, run.is_named = is_verbose, bool(names)
     run.is_recording, run.is_cached, run.is_fail_fast = is_recording, not is_fresh, is_fail_fast
     is_partial = names or is_recording or without or repairs or is_target
@@ -208,8 +209,6 @@ def check(
             level or Level.QUICK, repairs, folder, is_target=is_target, is_documented=is_documented
         )
     chosen = run.claim_share(chosen)
-    if records_rules:
-        check_run.record_rules()
     return search_and_report(run, chosen, shard, junit, markdown)
 
 

@@ -44,7 +44,7 @@ from malachi_model.checker.support.error_reports import show_error
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.recorded_rules import record_rules
+from malachi_model.checker.support.recorded_rules import are_rules_edited, record_rules
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
@@ -209,6 +209,8 @@ class CheckRun(CheckState):
 
         What can break an invariant comes first, and what only explains a changed size last.
         """
+        if self.records_rules:
+            record_rules()
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
@@ -221,6 +223,8 @@ class CheckRun(CheckState):
                 self.finish_random_runs(playing)
             else:
                 self.campaigns.drop_results()
+            if not (self.is_broken or self.error or REQUEST.is_made):
+                self.try_excused_runs()
             if self.lists_branches and playing is None and self.can_use_cache:
                 self.untaken = self.searches.untaken_branches()
             if self.is_recording:
@@ -321,6 +325,20 @@ class CheckRun(CheckState):
                 self.save_counterexamples(*failed)
         elif not all(each.is_complete for each in self.campaigns.results):
             self.exits.append(Exit.UNFINISHED)
+
+    def try_excused_runs(self) -> None:
+        """After an edit, fail if a known hole excuses a run of a search that the edit harms."""
+        excusing = [each for each in self.reports if each[1].known and not each[0].without]
+        if not (excusing and are_rules_edited()):
+            return
+        from malachi_model.checker.model.scopes import excused_runs  # noqa: PLC0415 - slow to import
+
+        for scope, report in sorted(excusing, key=lambda each: each[1].states):
+            if not (report.verdict == "holds" and excused_runs.has_more_harm(scope, report)):
+                continue
+            if (run := excused_runs.wrongly_excused_run(scope)) is not None:
+                self.check_scope(run)
+                return
 
     def remote_player(self) -> "Playing | None":
         """Return the function that plays random runs on remote workers, or None to play locally."""

@@ -50,6 +50,8 @@ class CheckState:
     For a scope that the user named, each invariant, goal and bound is printed too.
     """
     is_recording: bool = False
+    records_rules: bool = False
+    """Whether the current rules become the recorded ones before the check."""
     is_cached: bool = True
     has_records: bool = False
     """Whether defects and findings are searched too."""

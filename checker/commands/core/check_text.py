@@ -35,8 +35,7 @@ def report_lines(
         yield f"mode {mode_in_words('authoritative')}"
     if run.is_verbose:
         yield from run.campaigns.race_lines()
-    if run.lists_branches:
-        yield from _branch_lines(run.untaken)
+        yield from _branch_lines(run.untaken) if run.lists_branches else ()
     sampled = run.campaigns.lines()
     yield from () if run.verdict == "holds" else sampled
     if run.verdict == "holds":

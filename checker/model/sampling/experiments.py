@@ -13,14 +13,17 @@ the detectors are believed. After an edit, each run that they excuse is played a
 
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.repairs import rules_with, with_dependencies
+from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.player import Player
-from malachi_model.checker.model.sampling.replaying import Replay, replay_on_recorded_rules
-from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
+from malachi_model.checker.model.sampling.replaying import (
+    Replay,
+    replay_of,
+    replay_on_recorded_rules,
+)
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.support.recorded_rules import are_rules_edited
 
@@ -43,7 +46,7 @@ def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
     harms = frozenset(name for name, holes in by_harm.items() if holes)
     if not (harms or player.doubted):
         return None
-    replay = Replay(script_of(player), player.rules.repairs, is_traced=bool(player.doubted))
+    replay = replay_of(script_of(player), player.rules, is_traced=bool(player.doubted))
     return Excused(replay, harms, frozenset().union(*by_harm.values()), player.doubted)
 
 
@@ -60,10 +63,10 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
 
 
 def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozenset[str]:
-    """Play the one run of a script, and return the invariants that it is wrongly excused for."""
+    """Play the one run of a scope, and return the invariants that it is wrongly excused for."""
     if not (tolerance.holes and are_rules_edited()):
         return frozenset()
-    return wrongly_excused(excused_in(TracedPlayer(script, rules).play_script(), tolerance))
+    return wrongly_excused(excused_in(replay_of(script, rules, is_traced=True).play(), tolerance))
 
 
 def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
@@ -71,14 +74,13 @@ def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
 
     The repaired run may meet other holes. Their repairs are then added too.
     """
-    script, repairs, _ = excused.replay
-    holes, harms = excused.holes, excused.harms
+    repairs, holes, harms = excused.replay.repairs, excused.holes, excused.harms
     while harms:
         needed = [repair for each in CAUSES if each.name in holes for repair in each.repairs]
         if repairs.issuperset(needed):
             break
         repairs = frozenset(with_dependencies([*repairs, *needed]))
-        player = Player(script, rules_with(repairs)).play_script()
+        player = excused.replay._replace(repairs=repairs, is_traced=False).play()
         if player.unmet:
             return frozenset()
         holes, harms = player.history.holes, harms & player.broken

@@ -13,6 +13,8 @@ from functools import cache
 from typing import NamedTuple
 
 from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.checker.model.calls.rules import RAFT, Rules
+from malachi_model.checker.model.calls.todays_rules import OF_TODAY, with_todays_behaviour
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
@@ -33,8 +35,21 @@ class Replay(NamedTuple):
 
     script: Script
     repairs: frozenset[str]
+    """With today's callers, only the repairs that Malachi has not adopted."""
     is_traced: bool
     """Whether the invariants of the rules are checked too."""
+
+    def play(self) -> Player:
+        """Play the run on the rules that this process has imported."""
+        is_today = self.script.callers == "today"
+        rules = with_todays_behaviour(RAFT, self.repairs) if is_today else rules_with(self.repairs)
+        return (TracedPlayer if self.is_traced else Player)(self.script, rules).play_script()
+
+
+def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
+    """Return the request to play a script with the repairs that some rules have."""
+    adopted = OF_TODAY if script.callers == "today" else frozenset()
+    return Replay(script, rules.repairs - adopted, is_traced)
 
 
 class Replayed(NamedTuple):
@@ -99,9 +114,8 @@ def serve_replays() -> None:
 
 
 def _replayed(replay: Replay) -> Replayed | None:
-    kind = TracedPlayer if replay.is_traced else Player
     try:
-        player = kind(replay.script, rules_with(replay.repairs)).play_script()
+        player = replay.play()
     except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer
         return None
     return Replayed(player.broken, player.doubted, is_same_run=not player.unmet)

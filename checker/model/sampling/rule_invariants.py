@@ -141,7 +141,9 @@ class TracedPlayer(Player, Traced):
         return sent
 
 
-def first_violation(script: Script, rules: Rules, unexcused: Collection[str] = ()) -> tuple[int, frozenset[str]]:
+def first_violation(
+    script: Script, rules: Rules, unexcused: Collection[str] = ()
+) -> tuple[int, frozenset[str]]:
     """Return how many transitions precede a run's last, and the rules' invariants that it breaks.
 
     A run ends at its first violation. The whole audit counts as one transition.

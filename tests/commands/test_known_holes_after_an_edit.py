@@ -1,0 +1,139 @@
+"""A known hole excuses only itself: `check` and `simulate` after an edit, in a copy without git."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from bench.checkouts import Checkout
+from malachi_model.checker.support.exits import Exit
+
+pytestmark = pytest.mark.slow
+
+READING, RECORD = "reference/reading.py", "checker/model/findings/recorded_rules.zip"
+REFRESHING = "reference/refreshing.py"
+HALF_READ = (
+    "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once; 3: f1 produces c0 at once;"
+    " 4: f2 restarts at once, but the primary of r0 is mute; 5: f1 splits r0 at once;"
+    " 6: the consumer reads a page of 1 through f1 at once; 7: f2 refreshes its view at once;"
+    " 8: the consumer reads through f2 at once"
+)
+"""It opens the hole `stale-end`, which does no harm in it."""
+HARMED_BY_A_HOLE = (
+    "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once;"
+    " 3: f1 expires what is more than 0 records at once; 4: f1 restarts at once"
+)
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("holes"))
+
+
+def replaced(copy, file, old, new):
+    text = (copy.root / file).read_text("utf-8")
+    assert text.count(old) == 1
+    return copy.edited(file, text.replace(old, new))
+
+
+def half_read_counts_as_read(copy):
+    return replaced(
+        copy, READING, "    return any(\n        _serves(", "    return all(\n        _serves("
+    )
+
+
+def counters_go_with_the_last_segment(copy):
+    """Do the harm of the hole `expired-range`, but without the restart that it needs."""
+    line = (
+        "front = front if vnodes.merged(front.view).segments else"
+        " replace(front, offsets=type(front.offsets)())"
+    )
+    text = copy.with_first_line(REFRESHING, "drop_stale_active_segments", line)
+    return copy.edited(REFRESHING, text)
+
+
+def test_an_open_hole_does_not_excuse_the_harm_of_an_edit(copy):
+    with half_read_counts_as_read(copy):
+        done = copy.run("check", HALF_READ)
+
+    assert done.returncode == Exit.BROKEN
+    assert "broken: no_acknowledged_record_is_hidden" in done.stdout
+    assert copy.run("check", HALF_READ).returncode == Exit.OK
+
+
+def test_a_search_in_which_a_hole_excuses_more_runs_shows_one_of_them(copy):
+    with counters_go_with_the_last_segment(copy):
+        report = json.loads(copy.run("check", "open-single", "--format", "json").stdout)
+
+    searched, shown = report["scopes"]
+    assert "trace" not in searched
+    assert shown["name"].startswith("run:")
+    assert "trace" in shown
+
+
+def test_a_random_run_that_a_hole_excuses_wrongly_fails_and_is_shrunk(copy):
+    program = (
+        "from malachi_model.checker.commands.core.random_runs import DOCUMENTED;"
+        "samples = (DOCUMENTED.sample(range(seed, seed + 1), None).play() for seed in range(300));"
+        "excused = (each for each in samples if each.failing is None);"
+        "print(next(it.failing for it in map(lambda each: each.after_experiments(), excused)"
+        " if it.failing is not None))"
+    )
+    with counters_go_with_the_last_segment(copy):
+        variables = os.environ | copy.variables
+        seed = subprocess.check_output([sys.executable, "-c", program], env=variables, text=True)
+        done = copy.run("simulate", "--seed", seed.strip(), "--walks", "1", "--format", "json")
+
+    report = json.loads(done.stdout)
+    assert (done.returncode, report["sampled"]["failing_seed"]) == (Exit.BROKEN, int(seed))
+    assert report["scope"].count(";") < 12
+
+
+def test_a_hole_still_excuses_its_own_harm_after_an_edit(copy):
+    with half_read_counts_as_read(copy):
+        done = copy.run("check", HARMED_BY_A_HOLE, "--format", "json")
+        sampled = copy.run("simulate", "--walks", "12", "--format", "json")
+
+    assert (done.returncode, done.stderr) == (Exit.OK, "")
+    assert "expired-range" in done.stdout
+    assert (sampled.returncode, sampled.stderr) == (Exit.OK, "")
+    assert json.loads(sampled.stdout)["sampled"]["holes"]
+
+
+def test_rules_that_are_recorded_on_purpose_are_believed(copy):
+    record = (copy.root / RECORD).read_bytes()
+    try:
+        with half_read_counts_as_read(copy):
+            assert copy.run("check", "--record", HALF_READ).returncode == Exit.BROKEN
+            assert (copy.root / RECORD).read_bytes() == record
+            assert copy.run("check", "--record-rules", HALF_READ).returncode == Exit.OK
+    finally:
+        (copy.root / RECORD).write_bytes(record)
+
+
+def test_the_repair_decides_if_the_recorded_rules_cannot_play_a_run(copy):
+    player = "checker/model/sampling/player.py"
+    newer = (copy.root / READING).read_text("utf-8") + "\nNEW = 1\n"
+    needing = (copy.root / player).read_text(
+        "utf-8"
+    ) + "\nfrom malachi_model.reference.reading import NEW\n"
+    with copy.edited(READING, newer), copy.edited(player, needing):
+        done = copy.run("check", HARMED_BY_A_HOLE)
+
+    assert done.returncode == Exit.OK
+    assert done.stderr.count("the recorded rules cannot play") == 1
+
+
+def test_a_damaged_record_is_named_in_one_line(copy):
+    record = (copy.root / RECORD).read_bytes()
+    try:
+        (copy.root / RECORD).write_bytes(record[:100])
+        done = copy.run("check", HARMED_BY_A_HOLE)
+    finally:
+        (copy.root / RECORD).write_bytes(record)
+
+    assert done.returncode not in {Exit.OK, Exit.BROKEN}
+    assert re.fullmatch(r"malachi-model: .*recorded_rules.zip cannot be read .*\n", done.stderr)

@@ -1,0 +1,70 @@
+"""Probes note the branches that a function takes, and change nothing else."""
+
+import runpy
+import traceback
+
+import pytest
+
+from malachi_model.checker.search.branch_probes import untaken, with_probes
+
+SOURCE = '''
+def sign(number):
+    """Return the sign, as a word."""
+    if number < 0:
+        return "far below" if number < -9 else "below"
+    match number:
+        case 0:
+            return ""
+        case 13:
+            raise ValueError
+    return "above"
+
+
+def halves(numbers):
+    return [0 if each % 2 else each // 2 for each in numbers]
+'''
+
+
+@pytest.fixture
+def probed(tmp_path):
+    """Return the probed functions, and a function that lists what they have not done."""
+    (tmp_path / "rules.py").write_text(SOURCE)
+    module, taken = runpy.run_path(str(tmp_path / "rules.py")), {"sign", "halves"}
+    found = with_probes({module[name]: name for name in taken}, taken)
+    for function, code in found.code.items():
+        function.__code__ = code
+
+    def missing():
+        return [(each.line, each.missing) for each in untaken(found.branches, frozenset(taken))]
+
+    return module["sign"], module["halves"], missing
+
+
+def test_a_branch_is_listed_until_it_is_taken(probed):
+    sign, halves, missing = probed
+
+    assert (sign(0), sign(5), halves([4])) == ("", "above", [2])
+    assert missing() == [
+        (4, "the condition is never true"),
+        (9, "the case never matches"),
+        (15, "the condition is never true"),
+    ]
+    assert (sign(-1), halves([3])) == ("below", [0])
+    assert missing() == [(5, "the condition is never true"), (9, "the case never matches")]
+
+
+def test_an_error_keeps_its_line(probed):
+    with pytest.raises(ValueError, match=r"^$") as raised:
+        probed[0](13)
+
+    assert traceback.extract_tb(raised.tb)[-1].lineno == 10
+
+
+def test_a_function_that_differs_from_its_file_gets_no_probes(tmp_path):
+    (tmp_path / "rules.py").write_text(SOURCE)
+    module = runpy.run_path(str(tmp_path / "rules.py"))
+    (tmp_path / "rules.py").write_text(SOURCE.replace("< 0", "< 1"))
+
+    found = with_probes({module[name]: name for name in ("sign", "halves")}, set())
+
+    assert [*found.code] == [module["halves"]]
