@@ -172,14 +172,20 @@ def try_edit(copy: Checkout, edit: WrongEdit, most_cpu_seconds: float) -> Outcom
         output.seek(0)
         said = output.read()
     screen = " ".join(said.splitlines()[-SCREEN:])
-    shown = None if is_late else re.search(r"(?m)^The shortest run.* steps?, in ([^:]+)", said)
+    shown = (
+        None
+        if is_late
+        else re.search(r"(?m)^The (?:shortest )?run.* steps?(?:.* in )?([^:]*)", said)
+    )
     if not (shown or is_late):
         print(f"{edit.name} ends with: {said.splitlines()[-1]}")
     is_named = any(
         re.search(rf" {re.escape(it)} +\(\S+\.py:\d+\)", screen) for it in edit.functions
     )
     is_marked = "^ the first step that differs" in said
-    return Outcome(*spent, shown[1] if shown else "", bool(shown) and is_named, is_marked)
+    return Outcome(
+        *spent, (shown[1] or "run") if shown else "", bool(shown) and is_named, is_marked
+    )
 
 
 def cold_and_unchanged(name: str, copy: Checkout) -> float:

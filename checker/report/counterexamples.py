@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.known_causes import explaining_hole
 from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -78,7 +79,7 @@ def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[Shown
 
     Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
     """
-    steps = steps or replay_steps(scope.build(), trace)
+    steps = steps or replay_steps(scope.build(), trace, explaining_hole(scope, trace))
     shown = displayed_trace(scope, trace)
     if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
         told = "\n".join([*first_run_lines(scope, trace), *_trace_lines(shown, None, steps, ())])

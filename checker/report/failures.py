@@ -1,6 +1,8 @@
 """The short form of a counterexample, with which a failed check ends."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import pairwise
 from textwrap import fill
 
@@ -8,9 +10,11 @@ from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.counterexamples import displayed_trace, first_run_lines
 from malachi_model.checker.report.edit_effects import Effect
-from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.known_causes import explaining_hole
+from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.differences import diff_lines
+from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
 
 WIDTH = 100
@@ -22,6 +26,22 @@ It also applies to differences from recorded results, and to state changes.
 """
 ROOM = 12
 """A counterexample with more state changes than this is printed in a shortened form."""
+OF_A_RUN = re.compile(r"\d+: (?:goes on(?: with message \d+)?(?:, but |: ))?")
+"""Matches the start of a label that only says where the step is in a script with `steps`."""
+
+
+def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") -> str:
+    """Return the line above a counterexample's steps.
+
+    `which` follows the word `run`. `source` names the scope whose counterexample was shrunk to it.
+    """
+    count = counted(len(trace.moves), "step")
+    if scope.script is not None and scope.script.steps:
+        return f"The run{which} has {count}{source and f', shrunk from one in {source}'}:"
+    # A script has acts that do not matter, and the run to a progress goal is only a short one.
+    is_progress = any(each.name == trace.law.name for each in scope.build().progress)
+    is_shortest = not (scope.script or scope.again or is_progress)
+    return f"The {'shortest ' * is_shortest}run{which} has {count}, in {scope.name}:"
 
 
 def counterexample_lines(
@@ -32,7 +52,8 @@ def counterexample_lines(
     The step of `effect` is marked.
     """
     lines = first_run_lines(scope, trace)
-    steps, trace = replay_steps(scope.build(), trace), displayed_trace(scope, trace)
+    steps = replay_steps(scope.build(), trace, explaining_hole(scope, trace))
+    trace = displayed_trace(scope, trace)
     states = [trace.initial, *(move.parts for move in trace.moves)]
     changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
@@ -41,11 +62,37 @@ def counterexample_lines(
     for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1):
         if trace.loop == number - 1:
             lines.append("And for ever:")
-        lines += [f"{number:>2}. {step.label}", *(f"      {it}" for it in (*step.lines(), *said))]
-        if effect is not None and effect.step == number:
-            cause = ", ".join(effect.functions) or "the edit"
-            lines.append(f"    ^ the first step that differs from {effect.base}, through {cause}")
+        label = _plain_label(step.label) if scope.script and scope.script.steps else step.label
+        own = effect if effect and effect.step == number else None
+        lines += [f"{number:>2}. {label}", *_step_lines(step, said, own)]
     return [*lines, *filter(None, [trace.remark])], is_abridged
+
+
+def _plain_label(label: str) -> str:
+    """Return the label of a step of one run, without the words that only place it in its script."""
+    if (found := OF_A_RUN.match(label)) is None:
+        return label
+    return label[found.end() :].replace(" at once", "", 1)
+
+
+def _step_lines(step: ShownStep, changes: Sequence[str], effect: Effect | None) -> Iterator[str]:
+    """Yield the lines below a step's label. `effect` is given if it is the first that differs."""
+    if effect is None or not effect.act:
+        yield from (f"      {it}" for it in (*step.lines(), *changes))
+        yield from [f"    ^ {_difference(effect, 'step')}"] if effect else ()
+        return
+    earlier = [each for each in step.acts if each.place <= effect.act]
+    later = tuple(step.acts[len(earlier) :])
+    if not any(each.place == effect.act for each in earlier):  # it has failed to do anything
+        earlier.append(ShownStep(effect.act_words))
+    yield from (f"      {it}" for it in ShownStep("", acts=tuple(earlier)).lines())
+    yield f"      ^ {_difference(effect, 'act')}"
+    yield from (f"      {it}" for it in (*replace(step, messages=(), acts=later).lines(), *changes))
+
+
+def _difference(effect: Effect, what: str) -> str:
+    cause = ", ".join(effect.functions) or "the edit"
+    return f"the first {what} that differs from {effect.base}, through {cause}"
 
 
 def broken_lines(scope: Scope, law: LawReport, harm_done: str) -> Iterator[str]:

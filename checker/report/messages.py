@@ -92,6 +92,10 @@ class ShownStep:
     messages: tuple[Message, ...] = ()
     holes: tuple[Hole, ...] = ()
     """The holes that open in this step."""
+    acts: tuple["ShownStep", ...] = ()
+    """For a failed audit, each of its acts that says or changes something."""
+    place: int = 0
+    """For an act of an audit, its place among all acts of that audit, counted from 1."""
 
     @property
     def hole_sentences(self) -> list[str]:
@@ -99,8 +103,14 @@ class ShownStep:
         return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
 
     def lines(self) -> Iterator[str]:
-        """Yield a line for each exchange between servers, then one for each hole that opens."""
-        sent = [it for it in self.messages if it.kind != "does" and CLIENT not in it.participants]
+        """Yield a line for each exchange between servers, then one for each hole that opens.
+
+        In an audit, each act comes before its exchanges.
+        """
+        for act in self.acts:
+            yield from (f"- {act.label}", *(f"    {line}" for line in act.lines()))
+        messages = () if self.acts else self.messages
+        sent = [it for it in messages if it.kind != "does" and CLIENT not in it.participants]
         while sent:
             first = sent.pop(0)
             line = f"{first.sender} to {first.receiver}: {first.text}"
@@ -112,12 +122,15 @@ class ShownStep:
 
 
 def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
-    """Replay a counterexample to find each step's messages, and where the hole behind it opens."""
+    """Replay a counterexample to find each step's messages, and where `hole` opens.
+
+    No other hole is marked: a new bug can trigger the detector of a known hole.
+    """
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
         shown.append(replay_step(steps[move.step], before, move, shown))
         before = move.parts
-    return keep_relevant_holes(shown, hole, {trace.law.name})
+    return keep_relevant_holes(shown, hole, frozenset())
 
 
 def keep_relevant_holes(
@@ -141,7 +154,7 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
     log.messages += log.notes_on_ignored_ends()
     opened = log.holes - {each.name for one in earlier for each in one.holes}
     holes = tuple(each for each in CAUSES if each.name in opened)
-    return ShownStep(shortened_label(move.label), tuple(log.messages), holes)
+    return ShownStep(shortened_label(move.label), tuple(log.messages), holes, tuple(log.acts))
 
 
 def shortened_label(label: str) -> str:
@@ -164,23 +177,38 @@ def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_Messa
 def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog") -> None:
     """Add the messages and holes of a step of the cluster to `log`.
 
-    The audit is folded to its last act, which fails, and the acts that change the control plane or
-    a copy. The holes of its other acts count all the same.
+    The messages of an audit are those of its last act, which fails, and of the acts that change the
+    control plane or a copy. The holes of its other acts count all the same.
     """
     tasks = list(tasks_in(step, before, label))
+    labels = _labels_of_audit(step, before, label) if tasks[1:] else []
     for number, (stepper, parts, task, fault_at) in enumerate(tasks, 1):
         cluster = _ClientTraced(replace(stepper.setup, holes=None), stepper.rules, parts)
         events = cluster.events_of_task(task, fault_at)
         log.holes |= {each.name for each in cluster.facts if isinstance(each, facts.HoleOpened)}
-        if number < len(tasks) and (cluster.control, cluster.disks) == parts[CONTROL:SURROUNDINGS]:
-            continue
-        first = len(log.messages)
-        for at in range(len(events) + 1):
-            log.messages += cluster.told.get(at, ())
-            for each in events[at : at + 1]:
-                late = {"is_late": True} if task.name == command_lands.__name__ else {}
-                log.add(each.event._replace(args={**each.event.args, **late}), each.after.plane)
-        log.note_listing_after_create_or_delete(first, cluster.control)
+        first, is_last = len(log.messages), number == len(tasks)
+        if is_last or (cluster.control, cluster.disks) != parts[CONTROL:SURROUNDINGS]:
+            for at in range(len(events) + 1):
+                log.messages += cluster.told.get(at, ())
+                for each in events[at : at + 1]:
+                    late = {"is_late": True} if task.name == command_lands.__name__ else {}
+                    log.add(each.event._replace(args={**each.event.args, **late}), each.after.plane)
+            log.note_listing_after_create_or_delete(first, cluster.control)
+        is_changed = tuple(cluster.parts[:SURROUNDINGS]) != parts[:SURROUNDINGS]
+        if labels and (is_last or is_changed or labels[number - 1] != task.words):
+            log.acts.append(ShownStep(labels[number - 1], (*log.messages[first:],), place=number))
+
+
+def _labels_of_audit(step: Step, before: Parts, label: str) -> list[str]:
+    """Return the description of each act of a failed audit."""
+    history: Any = before[step.reads[-1]]
+    labels, notes = [], None
+    for stepper, parts, task, _ in tasks_in(step, before, label):
+        notes = notes or stepper.encode_history(history)
+        ((_, done),) = stepper.run_task(stepper.encode_state(parts), stepper.intern_work(task))
+        labels.append(stepper.label(task, notes, done))
+        notes, _ = stepper.judge_facts(notes, done.told)
+    return labels
 
 
 class _ClientTraced(Traced):
@@ -271,6 +299,7 @@ class _MessageLog:
         self._earlier, self._states = earlier, states
         self.messages: list[Message] = []
         self.holes: set[str] = set()
+        self.acts: list[ShownStep] = []
         self._heard: dict[tuple[str, RangeId], int | None] = {}
         """By frontend and range, the end that a refresh or a recovery has told it last."""
         self._page: tuple[Event, Message] | None = None

@@ -5,9 +5,8 @@ from dataclasses import asdict, dataclass, replace
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
+from malachi_model.checker.model.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
@@ -23,8 +22,10 @@ from malachi_model.checker.report.failures import (
     WIDTH,
     broken_lines,
     counterexample_lines,
+    heading_line,
     wrap_sentence,
 )
+from malachi_model.checker.report.known_causes import findings_shown_by, may_be_known
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
@@ -375,11 +376,14 @@ def change_messages(scope: Scope, report: Report) -> Iterator[str]:
         yield from (f"the rule {name} fires, and is declared dead" for name in report.woken_rules)
 
 
-def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
+def failure_lines(
+    searched: Searched, *, is_whole: bool = False, is_named: bool = False
+) -> Iterator[str]:
     """Yield the last lines of a failed check, which show the broken invariants, if there are any.
 
-    The most harmful broken invariant comes last, with its shortest run, and the others are named
-    before it. With `is_whole`, a long run is printed with all that each step changes.
+    The most harmful broken invariant comes last, with a run, and the others are named before it.
+    With `is_whole`, a long run is printed with all that each step changes. The run of a script is
+    shrunk, unless the user has named that very run (`is_named`).
     """
     laws = broken_invariants(searched)
     if not laws:
@@ -390,17 +394,23 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
         yield names_line(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
-    law, scope = first.law, first.scope
+    law, scope, trace, source = first.law, first.scope, first.trace, ""
+    is_one_run = bool(scope.script and scope.script.steps)
+    if scope.script and not (is_named and is_one_run):
+        from malachi_model.checker.report.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
+
+        if shrunk := shrunk_counterexample(scope, trace):
+            source, is_whole = "" if is_one_run else scope.name, False
+            scope, trace = shrunk
     edited = edits.edited_definitions()
-    effect = first_changed_step(scope, first.trace, edited)
-    steps, is_abridged = counterexample_lines(scope, first.trace, effect, is_whole=is_whole)
-    count = counted(len(first.trace.moves), "step")
+    effect = first_changed_step(scope, trace, edited)
+    steps, is_abridged = counterexample_lines(scope, trace, effect, is_whole=is_whole)
     which = " to the most harmful one" if others else ""
-    yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
-    yield from broken_lines(scope, law, describe_harm(scope, first.trace))
-    if more := [name for name in first.scopes if name != scope.name]:
+    yield from ("", heading_line(scope, trace, which, source), *steps, "")
+    yield from broken_lines(scope, law, describe_harm(scope, trace, is_edited=effect is not None))
+    if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
-    yield from () if scope.size or scope.is_target else known_finding_hint(scope, law.name)
+    yield from () if effect else known_finding_hint(scope, law.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
         yield f"To see what else breaks, add --without {law.name}"
@@ -490,22 +500,13 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
-    There is no hint if each hole is repaired or tolerated in the scope: then the violation is new.
     """
-    tolerated = tolerated_findings(scope.name)
-    if all(hole.name in tolerated for hole in open_holes(parse_name(scope.name).repairs)):
+    if not may_be_known(scope):
         return
     from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.model.findings.today import STATUSES  # noqa: PLC0415 - slow to import
 
-    own = [name for name, each in STATUSES.items() if has_same_script(scope, each.scope)]
-    if names := own or [each.name for each in FINDINGS if each.law == law]:
+    if names := findings_shown_by(scope) or [each.name for each in FINDINGS if each.law == law]:
         yield names_line("  This may be a known finding (`malachi-model explain ID`): ", names)
-
-
-def has_same_script(scope: Scope, name: str) -> bool:
-    """Return whether a scope runs the same script as the scope `name`, with any settings."""
-    return parse_name(scope.name).world == parse_name(name).world
 
 
 def symbolic_lines(

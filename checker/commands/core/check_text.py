@@ -69,7 +69,9 @@ def report_lines(
     yield _totals_line(run)
     yield from notices
     is_alone = run.is_named and len(run.reports) == 1
-    yield from check_report.failure_lines(run.reports, is_whole=is_alone and not run.is_verbose)
+    yield from check_report.failure_lines(
+        run.reports, is_whole=is_alone and not run.is_verbose, is_named=run.is_named
+    )
 
 
 def _scope_lines(run: CheckState) -> Iterator[str]:

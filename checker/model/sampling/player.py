@@ -3,9 +3,9 @@
 It gives the verdicts of the search's `Stepper`, but memoises nothing: long runs share few states.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import NamedTuple, Self
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
@@ -19,6 +19,9 @@ from malachi_model.checker.model.cluster.stepping import configuration_of, initi
 from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
+
+if TYPE_CHECKING:
+    from malachi_model.spec.answers import Answer
 
 
 class Played(NamedTuple):
@@ -50,6 +53,8 @@ class Player(Cluster):
 
         They do not end the run. Only a `TracedPlayer` checks them.
         """
+        self.answers: Sequence[Answer] = ()
+        """The answers that clients got in the last step."""
         self.is_audited = False
         self.unmet: dict[RunStep, tuple[str, ...]] = {}
         """The steps whose message or fault did not come about, with the faults that could have."""
@@ -128,6 +133,7 @@ class Player(Cluster):
             self._configuration, self.history, self._exposures, is_wrong=task.is_wrong
         )
         observer.process_facts(self.facts)
+        self.answers = observer.answers
         broken = broken_invariants(observer.answers) | repair_verdicts(self.facts)[0]
         self.broken = broken.difference(self._without)
         return self.following + self.late

@@ -3,9 +3,12 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered
+from malachi_model.checker.model.sampling.paths import PRODUCED
 from malachi_model.checker.model.sampling.player import Played, Player
 
 Steps = Sequence[Played]
@@ -53,7 +56,7 @@ class Shrinker:
         player = self._new_player(script or self.smallest.script)
         for step, used in steps:
             player.used = used._replace(records=(sum(used.records), *[0] * 8))
-            if not player.broken and _is_possible(step, player):
+            if not player.broken and self._may_play(step, player):
                 player.play(step)
                 if player.scripted:  # a fault that no longer comes about
                     met = tuple(each for each in step.faults if each not in player.scripted)
@@ -63,6 +66,38 @@ class Shrinker:
         is_kept = player.played and is_smaller and self._fails(player)  # a script needs a step
         self.smallest = player if is_kept else self.smallest
         return bool(is_kept)
+
+    def _may_play(self, step: RunStep, player: Player) -> bool:
+        return _is_possible(step, player)
+
+
+class PathShrinker(Shrinker):
+    """Shrinks a run that comes from a script, which may have acts that no state offers."""
+
+    def _may_play(self, step: RunStep, player: Player) -> bool:
+        """Return whether a step is offered, or else comes after the same steps as it did.
+
+        An act such as `service is due` is right only after all that the script did before it.
+        """
+        if not step.line:
+            return _is_possible(step, player)
+        if not _is_act_of_audit(step):
+            names = player.situation().new_records("0")
+            line = PRODUCED.sub(names, step.line).replace(" at once in vain", " in vain")
+            if _is_possible(step._replace(line=line), player):
+                return True
+        steps = [*(each.step for each in player.played), step]
+        known = [each.step for each in self.smallest.played[: len(steps)]]
+        return player.script == self.smallest.script and steps == known
+
+
+def has_audit_acts(player: Player) -> bool:
+    """Return whether a run's own steps include an act of the audit, such as `service is due`."""
+    return any(_is_act_of_audit(each.step) for each in player.played)
+
+
+def _is_act_of_audit(step: RunStep) -> bool:
+    return bool(step.line) and not ACTS[parse_task(step.line, is_atomic=False).name].kind
 
 
 def _is_possible(step: RunStep, player: Player) -> bool:

@@ -143,6 +143,7 @@ def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
         mode=parsed.mode,
         file=file,
         confirm=confirm,
+        script=world.script,
     )
     return Definition(scope, world, tolerated)
 

@@ -4,8 +4,12 @@ import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.search.model import Model, Parts
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.cluster.settings import Script
 
 SMALL_STATES = 50_000
 MODERATE_STATES = 2_000_000
@@ -74,6 +78,8 @@ class Scope:
     """The user's file that defines it; empty for the listed scopes and their variants."""
     confirm: Callable[[], None] | None = None
     """Called if a scope in a file holds. It raises if a fault that it asks for never happens."""
+    script: "Script | None" = None
+    """The script of a scope of the cluster, from which a counterexample can be shrunk."""
 
     @property
     def command(self) -> str:

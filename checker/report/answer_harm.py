@@ -1,0 +1,169 @@
+"""Puts into words what is wrong with an answer to a client that breaks a promise."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+
+from malachi_model.checker.model.cluster.state import range_name
+from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec import answers
+from malachi_model.spec.laws import harm
+from malachi_model.spec.vocabulary import RangeId, Skip
+
+ENDINGS = {
+    "caught up": "is told that nothing is left",
+    "paused": "pauses",
+    "error": "gets an error",
+    "never": "never comes to an end",
+}
+
+
+def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PLR0911 - a case for each kind
+    """Return a phrase that says what went wrong in an answer that breaks the promise `law`."""
+    match it:
+        case answers.Consumed():
+            return f"a consumer {READINGS.get(law, _describe_reading)(it)}"
+        case answers.Response(error):
+            return f"a request fails with {error}" if error else "a wrong request is confirmed"
+        case answers.Holding(copies, replicas, value):
+            record = f"the acknowledged record {value.decode(errors='replace')}".rstrip()
+            held = f"{copies} of {counted(replicas, 'listed replica')}"
+            return f"{record} is on {held if copies else 'no listed replica'}"
+        case answers.Receipt(reported, stored):
+            return f"a producer is told {_places(reported)} for records at {_places(stored)}"
+        case answers.Lookup(answer, allowed):
+            return f"a frontend answers {shown(answer)}, not {' or '.join(map(shown, allowed))}"
+        case answers.Timeout(unanswered):
+            return f"the window of a fence passes with {counted(unanswered, 'produce')} unanswered"
+        case answers.Spread(holders, wish):
+            return f"a segment is on {' '.join(holders)}, against {shown(wish)}"
+        case answers.Retained():
+            limits = {"age": it.max_age, "size": it.max_bytes}
+            kept = " and ".join(f"{x} {most}" for x, most in limits.items() if most is not None)
+            return (
+                f"retention up to {kept or 'no limit'} {'removes' if it.is_removed else 'keeps'}"
+                f" records of age {it.age} and size {it.size}"
+            )
+        case answers.Closure():
+            return "a segment that is neither due nor failing is closed to producers"
+        case answers.Retry():
+            return "a batch goes back to the sealed segment that has just refused one"
+    return f"a client gets {it}"  # type: ignore[unreachable]  # the answer of a new promise
+
+
+def _describe_reading(it: answers.Consumed) -> str:
+    """Return what a consumer got from each range, and which promised records it did not get."""
+    parts = []
+    for stream in it.streams:
+        got = _values(each.value for each in stream.records)
+        skips = f" with {counted(len(stream.skips), 'skip')}" if stream.skips else ""
+        source = range_name(stream.range_id)
+        parts.append(f"gets {got or 'nothing'}{skips} from {source} and {ENDINGS[stream.ended]}")
+    owed = (it.due | it.promised) - it.expired
+    if missing := sorted({each.value for each in owed}.difference(_delivered(it))):
+        parts.append(f"lacks the promised {_values(missing)}")
+    return "; it ".join(parts) or "finds no range"
+
+
+def _describe_passing(it: answers.Consumed) -> str:
+    holds = harm.no_cursor_passes_a_promised_record
+    passed = (each for each in it.promised if not holds(replace(it, promised=frozenset({each}))))
+    return f"has moved past the promised {_stored(passed)}, without the record or a skip for it"
+
+
+def _describe_untold_loss(it: answers.Consumed) -> str:
+    holds = harm.every_loss_is_told
+    untold = (each for each in it.expired if not holds(replace(it, expired=frozenset({each}))))
+    return f"has moved past the expired {_stored(untold)}, and gets no skip that says so"
+
+
+def _describe_duplicate(it: answers.Consumed) -> str:
+    value, times = Counter(_delivered(it)).most_common(1)[0]
+    sources = (each.range_id for each in it.streams if any(r.value == value for r in each.records))
+    ranges = " and ".join(map(range_name, sources))
+    return f"gets {_values([value])} {times} times, from {ranges}"
+
+
+def _describe_foreign_record(it: answers.Consumed) -> str:
+    positions = {each.record: each.position for each in it.written | it.deleted}
+    stream, record = next(
+        (stream, record)
+        for stream in it.streams
+        for record in stream.records
+        if positions.get(record, -1) not in stream.positions
+    )
+    got = f"gets {_values([record.value])} from {range_name(stream.range_id)}"
+    if record in positions:
+        return f"{got}, which does not serve its key"
+    return f"{got} at offset {record.offset}, which is not as any producer wrote it"
+
+
+def _describe_disorder(it: answers.Consumed) -> str:
+    holds = harm.the_records_of_a_key_are_delivered_in_order
+    earlier, later = min(
+        each for each in it.order if not holds(replace(it, order=frozenset({each})))
+    )
+    return f"gets {_values([later])} before {_values([earlier])}, an earlier record of the same key"
+
+
+def _describe_standstill(it: answers.Consumed) -> str:
+    holds = harm.a_consumer_is_never_stuck
+    stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
+    excuse = ", although nothing has failed" * (stream.ended == "error")
+    return f"reads {range_name(stream.range_id)} and {ENDINGS[stream.ended]}{excuse}"
+
+
+def _describe_false_loss(it: answers.Consumed) -> str:
+    holds = harm.no_loss_is_told_that_did_not_happen
+    stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
+    told = " and ".join(map(_skipped, stream.skips or ()))
+    gone = it.expired | it.deleted
+    truth = f"what is gone is {_stored(gone)}" if gone else "nothing is gone"
+    return f"is told that it has missed {told}, but {truth}"
+
+
+def _describe_long_page(it: answers.Consumed) -> str:
+    return f"gets a page of {it.longest_page} records after asking for {it.budget}"
+
+
+READINGS: Mapping[str, Callable[[answers.Consumed], str]] = {
+    law.__name__: describe
+    for law, describe in (
+        (harm.no_cursor_passes_a_promised_record, _describe_passing),
+        (harm.every_loss_is_told, _describe_untold_loss),
+        (harm.no_record_is_delivered_twice, _describe_duplicate),
+        (harm.a_consumer_gets_only_what_was_produced_for_its_keys, _describe_foreign_record),
+        (harm.the_records_of_a_key_are_delivered_in_order, _describe_disorder),
+        (harm.a_consumer_is_never_stuck, _describe_standstill),
+        (harm.no_loss_is_told_that_did_not_happen, _describe_false_loss),
+        (harm.no_consumer_gets_more_than_it_asked_for, _describe_long_page),
+    )
+}
+"""For a promise to consumers, what says how it is broken. For any other, all that was read does."""
+
+
+def _delivered(it: answers.Consumed) -> list[bytes]:
+    return [record.value for stream in it.streams for record in stream.records]
+
+
+def _values(values: Iterable[bytes]) -> str:
+    return b" ".join(values).decode(errors="replace")
+
+
+def _stored(records: Iterable[answers.Written]) -> str:
+    """Return records with their places, such as `a0 (r0:1)`."""
+    ordered = sorted((each.range_id, each.offset, each.value) for each in records)
+    return ", ".join(
+        f"{_values([value])} ({_places([(at, offset)])})" for at, offset, value in ordered
+    )
+
+
+def _skipped(skip: Skip) -> str:
+    amount = "records" if skip.offsets is None else counted(skip.offsets, "record")
+    return f"{amount} from {_places([(skip.source_range_id, skip.from_offset)])} on"
+
+
+def _places(places: Iterable[tuple[RangeId, int]]) -> str:
+    """Return pairs of a range and an offset as words, such as `r0:1 r0:2`."""
+    return " ".join(f"{range_name(each)}:{offset}" for each, offset in sorted(places)) or "nothing"

@@ -1,0 +1,96 @@
+"""Looks for the harm that a broken rule does: its counterexample ends before a client notices."""
+
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.judging import JudgedRule
+from malachi_model.checker.model.cluster.ordered import parse_step
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
+from malachi_model.checker.model.sampling.campaign import TRACED, Protocol
+from malachi_model.checker.model.sampling.paths import script_of_trace
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.scopes.naming import parse_name
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.answer_harm import describe_answer
+from malachi_model.checker.report.severity import PROPERTIES, severity_of
+from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.search.contract import call_model_function
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.spec.clauses import clause_of
+
+SEEDS = range(100)
+"""The random runs in which the harm of an edit is looked for. They take a few seconds."""
+
+
+def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
+    """Describe what clients notice of a broken rule, or else what the rule protects.
+
+    The run goes on without the rule's invariant. If that harms nobody, and an edit has broken the
+    rule (`is_edited`), some random runs are played.
+    """
+    with suppress(ModelError):  # an edited rule may raise in a state that the search has not met
+        if harm := _harm_later_in_the_run(scope, trace):
+            return harm
+        if is_edited and (harm := _harm_in_a_random_run(scope)):
+            return harm
+    return f"this run ends at the broken rule, before a client notices.{_stake(trace.law.clause)}"
+
+
+def _harm_later_in_the_run(scope: Scope, trace: Trace) -> str:
+    """Describe the first promise that breaks in the rest of the run, or in its audit; or ""."""
+    model, script = scope.build(), scope.script
+    if script is None or not isinstance(rule := model.steps[0].rule, JudgedRule):
+        return ""
+    if (run := script if script.steps else script_of_trace(script, model, trace)) is None:
+        return ""
+    rules = rule.space.stepper.rules
+    player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
+    call_model_function(f"going on with the run in {scope.name}", partial(_play, player, run))
+    if not (harm := _broken_promise(player, Protocol(rules.repairs).new_violations(player))):
+        return ""
+    if player.is_audited:
+        return f"in an audit after this run, {harm}."
+    number, step = len(player.played), player.played[-1].step
+    act = f" ({step.line.replace(' at once', '')})" if step.line else ""
+    return f"the run goes on, and in step {number}{act}, {harm}."
+
+
+def _play(player: Player, run: Script) -> None:
+    for line in run.steps:
+        if not player.broken:
+            player.play(parse_step(line))
+    player.finish()
+
+
+def _harm_in_a_random_run(scope: Scope) -> str:
+    """Describe the first of some random runs that breaks a promise, with its command; or ""."""
+    protocol = Protocol(parse_name(scope.name).repairs)
+    for seed in (each for each in SEEDS if each % TRACED):  # the others end at the broken rule
+        player = protocol.play(seed)
+        if harm := _broken_promise(player, protocol.new_violations(player)):
+            options = f" --repairs {','.join(sorted(protocol.repairs))}" * bool(protocol.repairs)
+            options = " --repaired" if protocol.repairs == REPAIRS.keys() else options
+            command = f"malachi-model simulate{options} --seed {seed} --walks 1"
+            return f"none yet in this run. In a random run, {harm}: {command}"
+    return ""
+
+
+def _broken_promise(player: Player, laws: Collection[str]) -> str:
+    """Describe how a player's last step breaks a promise among `laws`; "" if none is a promise."""
+    for law in (each for each in INVARIANTS if each in laws):
+        answer = next(each for each in player.answers if law in broken_invariants([each]))
+        return describe_answer(answer, law)
+    return ""
+
+
+def _stake(clause_id: str) -> str:
+    """Return a sentence with the most important property that rests on a clause; or ""."""
+    for name in PROPERTIES.get(severity_of(clause_id), ()):
+        if name in clause_of(clause_id).properties:
+            return f" The rule protects the property {name}: {properties()[name]}"
+    return ""
