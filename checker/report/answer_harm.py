@@ -4,7 +4,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
+from malachi_model.checker.model.cluster.model import answers_in
 from malachi_model.checker.model.cluster.state import range_name
+from malachi_model.checker.model.promises.harm import broken_invariants
+from malachi_model.checker.model.sampling.paths import transitions_of
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec import answers
@@ -17,6 +22,13 @@ ENDINGS = {
     "error": "gets an error",
     "never": "never comes to an end",
 }
+
+
+def describe_last_answer(model: Model, trace: Trace) -> str:
+    """Return a phrase that says how the last step of a counterexample breaks its promise."""
+    *_, last = transitions_of(model, trace)
+    answer = next(each for each in answers_in(*last) if trace.law.name in broken_invariants([each]))
+    return describe_answer(answer, trace.law.name)
 
 
 def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PLR0911 - a case for each kind
@@ -110,7 +122,7 @@ def _describe_disorder(it: answers.Consumed) -> str:
 def _describe_standstill(it: answers.Consumed) -> str:
     holds = harm.a_consumer_is_never_stuck
     stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
-    excuse = ", although nothing has failed" * (stream.ended == "error")
+    excuse = ", with no fault to excuse it" * (stream.ended == "error")
     return f"reads {range_name(stream.range_id)} and {ENDINGS[stream.ended]}{excuse}"
 
 

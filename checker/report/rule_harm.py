@@ -8,21 +8,24 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.sampling.campaign import TRACED, Protocol
-from malachi_model.checker.model.sampling.paths import script_of_trace
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.answer_harm import describe_answer
+from malachi_model.checker.report.answer_harm import describe_answer, describe_last_answer
 from malachi_model.checker.report.severity import PROPERTIES, severity_of
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.contract import call_model_function
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.spec.clauses import clause_of
 
+MOST_STATES = 20_000
+"""How far a scope is searched for the harm."""
 SEEDS = range(100)
 """The random runs in which the harm of an edit is looked for. They take a few seconds."""
 
@@ -30,24 +33,33 @@ SEEDS = range(100)
 def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
     """Describe what clients notice of a broken rule, or else what the rule protects.
 
-    The run goes on without the rule's invariant. If that harms nobody, and an edit has broken the
-    rule (`is_edited`), some random runs are played.
+    A scope with clients goes on with only the promises checked. If that harms nobody, and an edit
+    has broken the rule (`is_edited`), some random runs are played.
     """
     with suppress(ModelError):  # an edited rule may raise in a state that the search has not met
-        if harm := _harm_later_in_the_run(scope, trace):
+        if scope.script and scope.script.steps:
+            harm = _harm_later_in_the_run(scope, scope.script)
+        else:
+            harm = _harm_elsewhere_in_the_scope(scope) if scope.script else ""
+        if harm:
             return harm
         if is_edited and (harm := _harm_in_a_random_run(scope)):
             return harm
     return f"this run ends at the broken rule, before a client notices.{_stake(trace.law.clause)}"
 
 
-def _harm_later_in_the_run(scope: Scope, trace: Trace) -> str:
-    """Describe the first promise that breaks in the rest of the run, or in its audit; or ""."""
-    model, script = scope.build(), scope.script
-    if script is None or not isinstance(rule := model.steps[0].rule, JudgedRule):
+def _harm_elsewhere_in_the_scope(scope: Scope) -> str:
+    """Describe the first promise that breaks in a scope if nothing else is checked; or ""."""
+    model = build_skipping(scope.build, law_names_of(scope.build()).difference(INVARIANTS))
+    if (trace := search(model, max_states=MOST_STATES).trace) is None:
         return ""
-    if (run := script if script.steps else script_of_trace(script, model, trace)) is None:
-        return ""
+    return f"none yet in this run. Later in {scope.name}, {describe_last_answer(model, trace)}."
+
+
+def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
+    """Describe the first promise that breaks in the rest of a run, or in its audit; or ""."""
+    rule = scope.build().steps[0].rule
+    assert isinstance(rule, JudgedRule), "a run is a model of the cluster"
     rules = rule.space.stepper.rules
     player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
     call_model_function(f"going on with the run in {scope.name}", partial(_play, player, run))

@@ -27,6 +27,8 @@ from malachi_model.checker.support.errors import ModelError
 def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | None:
     """Return a scope of one shorter run that breaks the same invariant, and its counterexample.
 
+    The new scope's `without` also has the invariants that the run breaks before that one.
+
     None if there is none: the scope has no script, a known hole excuses the run outside its scope,
     or an edited rule raises on the way.
     """
@@ -74,11 +76,14 @@ def _confirmed(scope: Scope, trace: Trace, run: Script) -> tuple[Scope, Trace] |
     own = scope_with(name_of_run(run, parse_name(scope.name).repairs), "a shrunk counterexample")
     if own is None:
         return None
-    if laws := scope.without:
-        own = replace(own, build=partial(build_skipping, own.build, laws), without=laws)
-    found = search(own.build()).trace
-    if found is None or found.law.name != trace.law.name:
-        return None
+    build, without = own.build, scope.without
+    while True:
+        own = replace(own, build=partial(build_skipping, build, without), without=without)
+        if (found := search(own.build()).trace) is None:
+            return None
+        if found.law.name == trace.law.name:
+            break
+        without += (found.law.name,)  # a run checks more invariants than most scopes
     is_shorter = _length(own, found) < _length(scope, trace)
     return (own, found) if is_shorter or len(found.moves) < len(trace.moves) else None
 

@@ -5,6 +5,7 @@ from dataclasses import asdict, dataclass, replace
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -407,7 +408,13 @@ def failure_lines(
     steps, is_abridged = counterexample_lines(scope, trace, effect, is_whole=is_whole)
     which = " to the most harmful one" if others else ""
     yield from ("", heading_line(scope, trace, which, source), *steps, "")
-    yield from broken_lines(scope, law, describe_harm(scope, trace, is_edited=effect is not None))
+    # The harm of a broken rule may need the acts that shrinking has removed.
+    harmful = (
+        (first.scope, first.trace) if source and law.name not in INVARIANTS else (scope, trace)
+    )
+    yield from broken_lines(scope, law, describe_harm(*harmful, is_edited=effect is not None))
+    if earlier := scope.without[len(first.scope.without) :]:
+        yield names_line("  On the way, it breaks: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
     yield from () if effect else known_finding_hint(scope, law.name)

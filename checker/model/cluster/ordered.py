@@ -9,7 +9,7 @@ After the last step, the remaining messages arrive in the order of their sending
 search's audit ends the run.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
@@ -30,6 +30,9 @@ from malachi_model.checker.model.cluster.space import Move, Option, State
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent, Stepper
 from malachi_model.checker.search.model import Guard
+
+FindViolation = Callable[[frozenset[str]], tuple[int, frozenset[str]]]
+"""Given invariants to skip, returns the index of the run's last transition, and what it breaks."""
 
 
 class RunStep(NamedTuple):
@@ -90,15 +93,21 @@ class OrderedSpace(OpenSpace):
         going_on = Guard(may_audit.reads, _may_go_on)
         self.steps = ((audit, "run", may_audit), ("the run goes on", "run", going_on))
         self._breaking, self._also_broken = self.first, frozenset[str]()
+        self._find: FindViolation | None = None
+        self._without = frozenset[str]()
 
-    def add_violations(self, transitions: int, names: frozenset[str]) -> None:
-        """Make only the transition at index `transitions` also break the invariants `names`."""
+    def add_violations(self, find: FindViolation, without: frozenset[str] = frozenset()) -> None:
+        """Make the transition that `find` gives also break the invariants that it names."""
+        transitions, names = find(without)
+        self._find, self._without = find, without
         self._breaking, self._also_broken = self.first, names
         for _ in range(transitions if names else 0):
             self._breaking = super().moves(self._breaking)[0][1]
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
         """Return the transition out of a state; one that `add_violations` marked ends the run."""
+        while self._find and (skipped := self._skipped_violations()):
+            self.add_violations(self._find, self._without | skipped)
         found = super().moves(state, step)
         if state != self._breaking or not (found and self._also_broken and self.ended):
             return found
@@ -106,6 +115,13 @@ class OrderedSpace(OpenSpace):
         broken, met = verdict.broken | self._also_broken, verdict.met | self._also_broken
         verdict = self.stepper.intern_verdict(broken, met, notes)
         return [(number, (self.ended, node, notes), verdict, option, done)]
+
+    def _skipped_violations(self) -> frozenset[str]:
+        """Return the invariants of the marked transition after which the run has to go on."""
+        is_skipped = self.stepper.is_skipped
+        return frozenset(
+            it for it in self._also_broken if is_skipped and is_skipped(it, frozenset())
+        )
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
         """Return the next step of the script; after the last, the oldest message."""

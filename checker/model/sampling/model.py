@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from itertools import takewhile
 
 from malachi_model.checker.model.calls.rules import Rules
@@ -26,7 +27,7 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
     space = OrderedSpace(script, stepper)
     unexcused = unexcused_in(script, rules, tolerance)
-    space.add_violations(*first_violation(script, rules, unexcused))
+    space.add_violations(partial(first_violation, script, rules, unexcused))
     tolerance = tolerance.not_tolerating(unexcused)
     others = {each: all_invariants()[each] for each in sorted(laws_in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)

@@ -142,11 +142,11 @@ class TracedPlayer(Player, Traced):
 
 
 def first_violation(
-    script: Script, rules: Rules, unexcused: Collection[str] = ()
+    script: Script, rules: Rules, unexcused: Collection[str] = (), without: Collection[str] = ()
 ) -> tuple[int, frozenset[str]]:
     """Return how many transitions precede a run's last, and the rules' invariants that it breaks.
 
     A run ends at its first violation. The whole audit counts as one transition.
     """
-    player = TracedPlayer(script, rules, unexcused=unexcused).play_script()
+    player = TracedPlayer(script, rules, without, unexcused).play_script()
     return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()
