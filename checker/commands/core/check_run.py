@@ -8,7 +8,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.commands.core import check_report, check_text
+from malachi_model.checker.commands.core import check_report, check_summary, check_text
 from malachi_model.checker.commands.core.check_campaigns import (  # noqa: F401 - released names
     RUNS,
     TARGET_RUNS,
@@ -430,7 +430,9 @@ class CheckRun(CheckState):
         has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
         if has_failed:
             complain("nothing is recorded, because the check has failed")
-        elif self.campaigns.has_passed_documented_runs:
+        elif warning := [*check_summary.added_harm_lines(self.reports, is_whole=True)]:
+            complain(warning[0], warning[1:])
+        if not has_failed and self.campaigns.has_passed_documented_runs:
             record_rules()
         for at, (scope, report) in enumerate(self.reports):
             if not has_failed and record_sizes({scope.name: report}):

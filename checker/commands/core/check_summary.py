@@ -1,4 +1,4 @@
-"""The summary of `check`: which known holes occurred, and what was not searched or decided."""
+"""The summary of `check`: what it has shown, and what was not searched or decided."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.commands.core.check_report import Searched, names_line, why_undetermined
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.holes import CAUSES, Hole
+from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.model.scopes.naming import parse_name
+from malachi_model.checker.report.failures import MOST
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.laws import harm, producing
 
@@ -42,54 +44,79 @@ def holes_causing(breaches: Breaches) -> list[Hole]:
 
 
 def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> str:
-    """Return a phrase such as ` apart from 2 known holes`; an empty string if no hole occurred."""
-    holes = holes_causing(known_violations(searched, expected))
-    return f" apart from {counted(len(holes), 'known hole')}" if holes else ""
+    """Return ` apart from known holes`; an empty string if no hole occurred."""
+    return " apart from known holes" if holes_causing(known_violations(searched, expected)) else ""
 
 
 def passed_lines(
-    searched: Searched, expected: "DefectsAndFindings | None", sampled: Sequence[str] = ()
+    searched: Searched,
+    expected: "DefectsAndFindings | None",
+    sampled: Sequence[str] = (),
+    *,
+    has_target_defects: bool = False,
 ) -> Iterator[str]:
     """Yield the summary of a check that passed; `sampled` are the lines on its random runs."""
-    breaches = known_violations(searched, expected)
-    holes = holes_causing(breaches)
-    losing = holes_causing({(law, name) for law, name in breaches if law in LOSSES})
-    if holes:
-        reached = f"{len(holes)} of the {len(CAUSES)} known ones"
-        is_partial = searched and all(parse_name(scope.name).repairs for scope, _ in searched)
-        which = "With only some repairs" if is_partial else "Without repairs"
-        yield f"{which}, the protocol has holes: this run reached {reached}."
-    if losing:
-        which = "It" if len(holes) == 1 else f"At least {len(losing)} of them"
-        yield f"{which} lost acknowledged records, or hid them from consumers."
-    if holes and searched:
-        yield "Outside the known holes, no invariant breaks in any scope that was searched."
-    yield from _repaired_lines(searched)
-    if of_target := [report for scope, report in searched if scope.is_target]:
-        states = counted(sum(report.states for report in of_target), "state")
-        yield f"The target protocol holds in {counted(len(of_target), 'scope')} ({states})."
+    if searched:
+        scopes = counted(len(searched), "scope")
+        yield f"Searched: every state of {scopes}, small clusters with a few requests and faults."
+        yield from (f"  {line}" for line in protocol_lines(searched, expected))
     yield from sampled
-    if expected is not None:
-        if defects := len(expected.defects.caught):
-            yield f"Seeded defects (bugs put in to test the check): {defects} of {defects} caught."
-        if findings := len(expected.findings.caught):
-            yield f"Findings (runs that show a known flaw): {findings} of {findings} reproduced."
-    if holes:
-        names, variants = {name for _, name in breaches}, (losing or holes)[0].variants
-        example = next((each for each in variants if each in names), next(iter(variants)))
-        yield "The holes and their repairs:  malachi-model findings"
-        yield f"The shortest run of one:      malachi-model explain {example}"
+    if has_target_defects or (expected and expected.defects.caught):
+        yield "Self-test: the check has caught each bug that was put into the rules to test it."
+    yield "Not proved here: anything about larger clusters, or about Malachi's own code."
+    yield ""
+    yield from next_command_lines(searched, expected)
+    yield "A proof for runs of any length: malachi-model prove --protocol target"
 
 
-def _repaired_lines(searched: Searched) -> Iterator[str]:
-    """Yield a summary of the searches of the repaired protocol, if there were any."""
-    repaired = [each for each in searched if parse_name(each[0].name).repairs == REPAIRS.keys()]
+def protocol_lines(
+    searched: Searched, expected: "DefectsAndFindings | None" = None
+) -> Iterator[str]:
+    """Yield what the searches have shown of each protocol that one of them ran."""
+    older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
+    repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
+    others = [each for each in older if parse_name(each[0].name).repairs != REPAIRS.keys()]
+    if holes_causing(breaches := known_violations(others, expected)):
+        is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
+        which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
+        yield f"{which} breaks invariants, but only at its known holes (design flaws)."
+        if holes_causing(_losses(breaches)):
+            yield "At some holes it loses acknowledged records, or hides them from consumers."
     if left := holes_causing(known_violations(repaired)):
         yield names_line("The repaired protocol still has holes: ", [each.name for each in left])
     elif repaired:
-        states = counted(sum(report.states for _, report in repaired), "state")
-        scopes = counted(len(repaired), "scope")
-        yield f"The repaired protocol holds, with no hole, in {scopes} ({states})."
+        yield "The repaired protocol, which closes the known holes, breaks no invariant."
+    if any(scope.is_target for scope, _ in searched):
+        yield "The target protocol, a new design, breaks no invariant."
+
+
+def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
+    """Yield the commands that say more about the holes, if one occurred."""
+    breaches = known_violations(searched, expected)
+    if not (holes := holes_causing(_losses(breaches)) or holes_causing(breaches)):
+        return
+    from malachi_model.checker.model.findings.bugs import BUGS  # noqa: PLC0415 - slow to import
+
+    names, variants = {name for _, name in breaches}, holes[0].variants
+    example = next((each for each in variants if each in names), next(iter(variants)))
+    yield f"{f'The {len(BUGS)} known bugs of Malachi:':<32}malachi-model findings"
+    yield f"A run that shows a hole:        malachi-model explain {example}"
+
+
+def _losses(breaches: Breaches) -> Breaches:
+    return {(law, name) for law, name in breaches if law in LOSSES}
+
+
+def added_harm_lines(searched: Searched, *, is_whole: bool) -> Iterator[str]:
+    """Yield a warning if known holes excuse more violations than on record, and where they do."""
+    found = [f"  {it.name}: {said}" for it, report in searched for said in added_harm(it, report)]
+    if not found:
+        return
+    yield "Warning: more runs do harm than before. They pass as known, but an edit may be the cause:"
+    shown = found if is_whole else found[:MOST]
+    yield from shown
+    if rest := len(found) - len(shown):
+        yield f"  and {rest} more; -v lists them"
 
 
 def undecided_lines(searched: Searched) -> Iterator[str]:

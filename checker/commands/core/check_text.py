@@ -7,6 +7,7 @@ from malachi_model.checker.commands.core import check_report, check_summary
 from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.check_summary import holes_phrase
+from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.search.branch_probes import Branch
@@ -39,21 +40,9 @@ def report_lines(
     sampled = run.campaigns.lines()
     yield from () if run.verdict == "holds" else sampled
     if run.verdict == "holds":
-        if caught := len(run.target_defects):
-            sampled.append(f"Seeded defects of the target: {caught} of {caught} caught.")
-        yield from check_summary.passed_lines(run.reports, run.expected, sampled)
-        yield from (
-            () if has_rows else ("A row for each scope:         malachi-model check -v", "")
-        )
-    elif run.display_verdict == "changed" and any(
-        check_report.size_mismatch(*each) for each in run.reports
-    ):
-        from malachi_model.checker.model.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
-
-        names = [scope.name for scope, _ in run.reports if run.is_named]
-        command = " ".join(["malachi-model check", *names, "--record"])
-        yield from unread_field_lines()
-        yield f"If that is meant, record the sizes: {command}"
+        yield from _passed_lines(run, sampled)
+    elif run.display_verdict == "changed":
+        yield from _record_lines(run)
     yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
     told = {"scopes"} if has_rows else set()
     told |= {"defects", "findings"} if is_cut_short else set()
@@ -72,6 +61,37 @@ def report_lines(
     yield from check_report.failure_lines(
         run.reports, is_whole=is_alone and not run.is_verbose, is_named=run.is_named
     )
+
+
+def _passed_lines(run: CheckState, sampled: Sequence[str]) -> Iterator[str]:
+    """Yield the summary of a check that passed. For named scopes, their rows say most of it."""
+    if run.is_named:
+        yield from check_summary.protocol_lines(run.reports)
+        yield from check_summary.next_command_lines(run.reports, run.expected)
+        return
+    yield from ("",) if run.is_verbose else ()
+    yield from check_summary.passed_lines(
+        run.reports, run.expected, sampled, has_target_defects=bool(run.target_defects)
+    )
+    yield from () if run.is_verbose else ("A row for each scope:           malachi-model check -v",)
+    yield ""
+
+
+def _record_lines(run: CheckState) -> Iterator[str]:
+    """Yield how to record numbers that have changed, after any warning against it."""
+    is_resized = any(check_report.size_mismatch(*each) for each in run.reports)
+    if is_resized:
+        from malachi_model.checker.model.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
+
+        yield from unread_field_lines()
+    elif not any(count_problem(*each, is_resized=False) for each in run.reports):
+        return
+    names = [scope.name for scope, _ in run.reports if run.is_named]
+    command = " ".join(["malachi-model check", *names, "--record"])
+    warning = [*check_summary.added_harm_lines(run.reports, is_whole=run.is_verbose)]
+    yield from warning
+    condition = "Only if you can explain that" if warning else "If that is meant"
+    yield f"{condition}, record the numbers: {command}"
 
 
 def _scope_lines(run: CheckState) -> Iterator[str]:

@@ -14,6 +14,7 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
+from malachi_model.checker.support.wording import counted
 
 PATH = Path(__file__).resolve().parent / "counts.txt"
 HEADING = """\
@@ -127,8 +128,25 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     if not found:
         return None
     more = [f"and {len(found) - MOST_SHOWN} more"] if len(found) > MOST_SHOWN else []
-    named = "; ".join(found[:MOST_SHOWN] + more)
-    return f"{named} (if that is meant: malachi-model check --record)"
+    return "; ".join(found[:MOST_SHOWN] + more)
+
+
+def added_harm(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield each known hole or finding that excuses more violations in a scope than on record."""
+    if scope.without or not is_comparable(scope, report):
+        return
+    old = recorded_counts().get(scope.name)
+    if old is None:  # a new scope
+        return
+    for hole, times in report.known:
+        before = int(old[f"{HOLE}{hole}"].judged) if f"{HOLE}{hole}" in old else 0
+        if times > before:
+            yield f"the hole {hole} excuses {counted(times, 'violation')} (on record: {before:,})"
+    holes = dict(report.known)
+    for law in report.laws:
+        known = old[law.name].findings if law.name in old else law.but_for
+        for finding in (each for each in law.but_for if each not in known and each not in holes):
+            yield f"{finding} now excuses violations of {law.name}"
 
 
 def _lost_coverage(
