@@ -16,8 +16,9 @@ from malachi_model.checker.commands.core.check_report import WIDTH, known_findin
 from malachi_model.checker.commands.core.check_summary import passed_lines
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import finding_named
-from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
@@ -78,18 +79,19 @@ def numbers(line):
 
 
 @pytest.mark.slow
-def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explain_takes(check):
+def test_a_pass_says_what_it_has_shown_with_one_count_of_bugs_and_what_to_type(check, golden):
     repaired = scope_named("open-retired-repaired")
     records = finding_named("F6"), defect_named("D02")
 
     code, said = check(["client-split", repaired, *toys(40)], records=records)
 
-    assert (code, fits(said, 12)) == (Exit.OK, True)
-    assert numbers(line_with("Without repairs", said)) == [2, len(CAUSES)]
-    assert numbers(line_with("acknowledged records", said)) == [1]  # closed-head loses nothing
-    assert numbers(line_with("repaired protocol holds", said)) == [1, repaired.size.states]
+    assert (code, fits(said, 14)) == (Exit.OK, True)
+    assert numbers(line_with("Searched", said)) == [42]
+    assert numbers(said.rpartition("\n\n")[0]) == [42, len(BUGS)]
+    assert all(each in said for each in ("acknowledged records", "Self-test", "Not proved"))
+    golden("check", said)
     states = scope_named("client-split").size.states + repaired.size.states + 40 * 9
-    assert numbers(said.splitlines()[-1])[:3] == [2, 42, states]
+    assert numbers(said.splitlines()[-1])[:2] == [42, states]
     assert "malachi-model findings\n" in said
     assert re.search(r"malachi-model explain (\S+)", said)[1] == "F6"
 
@@ -99,7 +101,7 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
     ("name", "claims"),
     [
         ("overlap", set()),
-        ("client-split", {"Without repairs"}),
+        ("client-split", {"documented protocol"}),
         ("open-single:acts=1,repairs=keep-latch", {"only some repairs"}),
         ("open-retired-repaired", {"repaired protocol"}),
     ],
@@ -107,7 +109,7 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
 def test_a_named_scope_gets_one_row_and_no_claim_that_its_search_did_not_show(check, name, claims):
     code, said = check([name], name)
 
-    every = {"Without repairs", "acknowledged", "repaired protocol", "defects", "reproduced"}
+    every = {"documented protocol", "acknowledged", "repaired protocol", "Self-test", "target"}
     every |= {"only some repairs"}
     assert (code, {each for each in every if each in said}) == (Exit.OK, claims)
     assert said.startswith(f"{name}: holds")
@@ -121,7 +123,7 @@ def test_the_repaired_protocol_is_not_said_to_hold_if_a_hole_occurs_in_it():
         passed_lines([(replace(scope, name="toy-repaired"), search(scope.build()))], None)
     )
 
-    assert "protocol holds" not in said
+    assert "breaks no invariant" not in said
     assert line_with("repaired protocol", said).endswith("closed-head")
 
 
@@ -302,3 +304,30 @@ def test_a_scope_that_knows_every_hole_blames_no_known_finding(name, has_hint):
     hint = known_finding_hint(scope_named(name), "no_acknowledged_record_is_lost")
 
     assert any(hint) == has_hint
+
+
+@pytest.mark.parametrize("more", [-1, 1])
+def test_recording_comes_with_a_warning_if_a_hole_excuses_more_than_on_record(
+    check, monkeypatch, more, golden
+):
+    name, hole = "client-split", "hole closed-head"
+    recorded = dict(counts.recorded_counts()[name])
+    recorded[hole] = recorded[hole]._replace(judged=str(int(recorded[hole].judged) - more))
+    monkeypatch.setattr(counts, "recorded_counts", lambda: {name: recorded})
+
+    code, said = check([name], name)
+
+    before, _, _ = said.partition(f"malachi-model check {name} --record\n")
+    assert (code, before != said) == (Exit.BROKEN, True)
+    assert ("more runs do harm" in before) == (more > 0)
+    golden("check", said[said.index("\n") :])
+
+
+def test_a_finding_that_excuses_a_further_invariant_is_added_harm():
+    scope = scope_named("client-split")
+    report = search(scope.build())
+    law, *others = report.laws
+    worse = replace(report, laws=(replace(law, but_for=("F6",)), *others))
+
+    assert not any(counts.added_harm(scope, report))
+    assert [*counts.added_harm(scope, worse)] == [f"F6 now excuses violations of {law.name}"]

@@ -204,7 +204,7 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
     model = scripted_model("expired", script, 0, REFERENCE)
     trace = search(model).trace
 
-    *earlier, audit = replay_steps(model, trace)
+    *earlier, audit = replay_steps(model, trace, hole_of("F15"))
 
     assert trace.moves[-1].label.count(" / ") > 1
     assert audit.label == f"the audit fails: {trace.moves[-1].label.split(' / ')[-1]}"
@@ -213,6 +213,10 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
         "read_consume r0 from r0 at 0",
     ]
     assert [it.name for step in earlier for it in step.holes] == ["expired-range"]
+    assert not any(step.holes for step in replay_steps(model, trace))
+    shown = [line[2:] for line in audit.lines() if line.startswith("- ")]
+    said = trace.moves[-1].label.removeprefix("the audit: ").split(" / ")
+    assert [each for each in shown if each in said] == said
 
 
 def test_the_explorer_shows_the_messages_the_mark_and_the_diagram_so_far():

@@ -4,12 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.model.cluster.state import record_named
 from malachi_model.checker.model.defects.defects import defect_named
-from malachi_model.checker.model.defects.harms import HARMS
+from malachi_model.checker.model.defects.harms import HARMS, witness_defects
 from malachi_model.checker.model.defects.seeding import judged_by
+from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.answer_harm import READINGS, describe_answer
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.explore import search
+from malachi_model.spec.answers import Consumed, Stream
+from malachi_model.spec.vocabulary import RangeId
 
 SHOWN_IN = {
     "D09": "client-roll",
@@ -32,3 +37,24 @@ def test_harm_is_what_a_client_meets_in_the_last_step(name, golden):
 
     assert said.startswith(f"in step {len(trace.moves)}, ")
     golden("check", f"{trace.moves[-1].label}\n{trace.law.name}: {said}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("law", READINGS)
+def test_the_harm_of_a_read_is_that_of_the_promise_which_breaks(law, golden):
+    (defect,) = witness_defects(law)
+    scope = replace(scope_named(defect.scope), build=defect.build)
+
+    said = describe_harm(scope, search(defect.build()).trace)
+
+    golden("check", f"{law}: {said}")
+
+
+def test_a_record_that_two_ranges_deliver_is_named_with_both():
+    record, none = record_named("a0"), frozenset()
+    streams = [Stream(RangeId("t", at), range(4), (record,), (), "caught up") for at in (1, 2)]
+    read = Consumed(tuple(streams), none, none, none, none, 1, 1)
+
+    assert "no_record_is_delivered_twice" in broken_invariants([read])
+    said = describe_answer(read, "no_record_is_delivered_twice")
+    assert said == "a consumer gets a0 2 times, from r1 and r2"

@@ -112,7 +112,7 @@ def added_harm_lines(searched: Searched, *, is_whole: bool) -> Iterator[str]:
     found = [f"  {it.name}: {said}" for it, report in searched for said in added_harm(it, report)]
     if not found:
         return
-    yield "Warning: more runs do harm than before. They pass as known, but an edit may be the cause:"
+    yield "Warning: more runs do harm than before. Known holes excuse them; is an edit the cause?"
     shown = found if is_whole else found[:MOST]
     yield from shown
     if rest := len(found) - len(shown):

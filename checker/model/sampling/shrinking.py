@@ -1,5 +1,6 @@
 """Shrinks a failing random run to few acts, few faults, little overlap and a small cluster."""
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
@@ -12,6 +13,8 @@ from malachi_model.checker.model.sampling.paths import PRODUCED
 from malachi_model.checker.model.sampling.player import Played, Player
 
 Steps = Sequence[Played]
+FREE = re.compile(rf"{PRODUCED.pattern}| in pages of [1-9]\d*|(?<= what is ).+| at once")
+"""Matches the parts of a script line that no state can make wrong, such as the size of a page."""
 MOST_TRIALS = 1_500
 SIMPLEST = Script(messages="apart")
 
@@ -82,9 +85,8 @@ class PathShrinker(Shrinker):
         if not step.line:
             return _is_possible(step, player)
         if not _is_act_of_audit(step):
-            names = player.situation().new_records("0")
-            line = PRODUCED.sub(names, step.line).replace(" at once in vain", " in vain")
-            if _is_possible(step._replace(line=line), player):
+            offered = ACTS[parse_task(step.line, is_atomic=False).name].lines(player.situation())
+            if FREE.sub("", step.line) in {FREE.sub("", each) for each in offered}:
                 return True
         steps = [*(each.step for each in player.played), step]
         known = [each.step for each in self.smallest.played[: len(steps)]]
