@@ -16,7 +16,7 @@ from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.answer_harm import describe_answer, describe_last_answer
-from malachi_model.checker.report.severity import PROPERTIES, severity_of
+from malachi_model.checker.report.severity import Severity, severity_of
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
@@ -28,10 +28,16 @@ MOST_STATES = 20_000
 """How far a scope is searched for the harm."""
 SEEDS = range(100)
 """The random runs in which the harm of an edit is looked for. They take a few seconds."""
+STAKES = {
+    Severity.LOSS: "lost records",
+    Severity.DISORDER: "wrong offsets and wrong order",
+    Severity.MISREADING: "wrong answers to consumers",
+    Severity.STANDSTILL: "work that never ends",
+}
 
 
 def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
-    """Describe what clients notice of a broken rule, or else what the rule protects.
+    """Describe what clients notice of a broken rule, or else what the rule guards against.
 
     A scope with clients goes on with only the promises checked. If that harms nobody, and an edit
     has broken the rule (`is_edited`), some random runs are played.
@@ -45,7 +51,9 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             return harm
         if is_edited and (harm := _harm_in_a_random_run(scope)):
             return harm
-    return f"this run ends at the broken rule, before a client notices.{_stake(trace.law.clause)}"
+    stake = STAKES.get(severity_of(trace.law.clause))
+    guard = f" The rule guards against {stake}." if stake else ""
+    return f"none yet, as this run ends at the broken rule.{guard}"
 
 
 def _harm_elsewhere_in_the_scope(scope: Scope) -> str:
@@ -97,12 +105,4 @@ def _broken_promise(player: Player, laws: Collection[str]) -> str:
     for law in (each for each in INVARIANTS if each in laws):
         answer = next(each for each in player.answers if law in broken_invariants([each]))
         return describe_answer(answer, law)
-    return ""
-
-
-def _stake(clause_id: str) -> str:
-    """Return a sentence with the most important property that rests on a clause; or ""."""
-    for name in PROPERTIES.get(severity_of(clause_id), ()):
-        if name in clause_of(clause_id).properties:
-            return f" The rule protects the property {name}: {properties()[name]}"
     return ""

@@ -139,9 +139,10 @@ def check(
     runs of each of the three protocols, unless you limit the search or choose only some
     repairs. With --protocol, it checks that protocol alone.
 
-    If an invariant breaks, you see a counterexample at once, and at the end the shortest one with
-    the functions that you have edited. The command also fails if the number of states, or of checks
-    of an invariant, differs from the recorded one. Results are cached until the code changes.
+    If an invariant breaks, you see a counterexample at once, and at the end a short one with its
+    harm and the functions that you have edited. The command also fails if the number of states, or
+    of checks of an invariant, differs from the recorded one. Results are cached until the code
+    changes.
     """
     from malachi_model.checker.search.report import making_lasting_objects  # noqa: PLC0415 - help does not wait for it
 

@@ -58,7 +58,8 @@ def passed_lines(
     """Yield the summary of a check that passed; `sampled` are the lines on its random runs."""
     if searched:
         scopes = counted(len(searched), "scope")
-        yield f"Searched: every state of {scopes}, small clusters with a few requests and faults."
+        meaning = "A scope is a small cluster with a few requests and faults."
+        yield f"Searched: every state of {scopes}. {meaning}"
         yield from (f"  {line}" for line in protocol_lines(searched, expected))
     yield from sampled
     if has_target_defects or (expected and expected.defects.caught):
@@ -66,7 +67,7 @@ def passed_lines(
     yield "Not proved here: anything about larger clusters, or about Malachi's own code."
     yield ""
     yield from next_command_lines(searched, expected)
-    yield "A proof for runs of any length: malachi-model prove --protocol target"
+    yield "A proof of the target protocol: malachi-model prove --protocol target"
 
 
 def protocol_lines(
