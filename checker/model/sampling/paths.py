@@ -14,7 +14,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.model import tasks_in
 from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
-from malachi_model.checker.model.cluster.scripts import LINE
+from malachi_model.checker.model.cluster.scripts import LINE, STEP
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.space import Doing
 from malachi_model.checker.model.cluster.state import STALE, Task
@@ -86,20 +86,25 @@ class _Follower(Player):
 
     def follow(self, task: Task, fault_at: int | None) -> RunStep | None:
         """Run a task, and return its step; None if it is a message that is not under way."""
-        step = self._step_of_act(task) if task.words else self._step_of_message(task)
-        if step is None:
+        if (step := self._step_of(task)) is None:
             return None
+        self._acts = max(self._acts, step.act)
         self.chances, self.fault_at = 0, fault_at
         self.play(step)
         faults = self.played[-1].step.faults
         return step._replace(faults=tuple(each for each in faults if each not in self.scripted))
 
+    def _step_of(self, task: Task) -> RunStep | None:
+        if STEP.fullmatch(task.words):  # the path is that of a run already
+            return parse_step(task.words)
+        return self._step_of_act(task) if task.words else self._step_of_message(task)
+
     def _step_of_act(self, task: Task) -> RunStep:
         said = LINE.fullmatch(task.words)
         assert said is not None, "an act has a script line"
-        self._acts += 1
         line = said["act"] + " at once" * task.is_whole + (said["wrong"] or "")
-        return RunStep(self._acts, line, 1, tuple(task.fault.split(" and ")) if task.fault else ())
+        faults = tuple(task.fault.split(" and ")) if task.fault else ()
+        return RunStep(self._acts + 1, line, 1, faults)
 
     def _step_of_message(self, task: Task) -> RunStep | None:
         for at, each in enumerate(self.messages):

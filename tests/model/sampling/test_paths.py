@@ -77,6 +77,9 @@ def test_a_counterexample_becomes_a_run_that_breaks_the_same_invariant(name):
     run = script_of_trace(settings_named(name).script, model, trace)
 
     assert trace.law.name in replayed(run, rules_of(name)).broken
+    again = model_named(name_of_run(run, ()))
+    steps = script_of_trace(run, again, search(again).trace).steps
+    assert steps == run.steps[: len(steps)]
 
 
 def test_a_fault_in_the_second_of_two_like_messages_of_an_atomic_act_has_no_run():
