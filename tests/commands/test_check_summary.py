@@ -298,7 +298,12 @@ def test_a_mode_that_production_does_not_run_is_explained(check, name, lines):
 
 @pytest.mark.parametrize(
     ("name", "has_hint"),
-    [("client-roll", True), ("open-reading:acts=2", False), ("open-reading-repaired", False)],
+    [
+        ("client-roll:faults=2", True),
+        ("client-roll", False),
+        ("open-reading:acts=2", False),
+        ("open-reading-repaired", False),
+    ],
 )
 def test_a_scope_that_knows_every_hole_blames_no_known_finding(name, has_hint):
     hint = known_finding_hint(scope_named(name), "no_acknowledged_record_is_lost")
