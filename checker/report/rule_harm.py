@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
+from itertools import product
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.judging import JudgedRule
@@ -13,21 +14,18 @@ from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.sampling.campaign import TRACED, Protocol
 from malachi_model.checker.model.sampling.player import Player
-from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.answer_harm import describe_answer, describe_last_answer
 from malachi_model.checker.report.severity import Severity, severity_of
-from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.spec.clauses import clause_of
 
 MOST_STATES = 20_000
 """How far a scope is searched for the harm."""
-SEEDS = range(100)
-"""The random runs in which the harm of an edit is looked for. They take a few seconds."""
+SEEDS = range(50)
+"""The seeds in whose runs, with and without repairs, the harm of an edit is looked for."""
 STAKES = {
     Severity.LOSS: "lost records",
     Severity.DISORDER: "wrong offsets and wrong order",
@@ -49,7 +47,7 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             harm = _harm_elsewhere_in_the_scope(scope) if scope.script else ""
         if harm:
             return harm
-        if is_edited and (harm := _harm_in_a_random_run(scope)):
+        if is_edited and (harm := _harm_in_a_random_run()):
             return harm
     stake = STAKES.get(severity_of(trace.law.clause))
     guard = f" The rule guards against {stake}." if stake else ""
@@ -87,15 +85,14 @@ def _play(player: Player, run: Script) -> None:
     player.finish()
 
 
-def _harm_in_a_random_run(scope: Scope) -> str:
+def _harm_in_a_random_run() -> str:
     """Describe the first of some random runs that breaks a promise, with its command; or ""."""
-    protocol = Protocol(parse_name(scope.name).repairs)
-    for seed in (each for each in SEEDS if each % TRACED):  # the others end at the broken rule
+    protocols = {"": Protocol(frozenset()), " --repaired": Protocol(frozenset(REPAIRS))}
+    seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
+    for seed, (option, protocol) in product(seeds, protocols.items()):
         player = protocol.play(seed)
         if harm := _broken_promise(player, protocol.new_violations(player)):
-            options = f" --repairs {','.join(sorted(protocol.repairs))}" * bool(protocol.repairs)
-            options = " --repaired" if protocol.repairs == REPAIRS.keys() else options
-            command = f"malachi-model simulate{options} --seed {seed} --walks 1"
+            command = f"malachi-model simulate{option} --seed {seed} --walks 1"
             return f"none yet in this run. In a random run, {harm}: {command}"
     return ""
 

@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
 ]
-ROLLING, REFRESHING = "reference/rolling.py", "reference/refreshing.py"
+ROLLING = "reference/rolling.py"
 LONG_SEAL = ROLLING, "record_seal", "end_offset += 1"
 SEALED = "a_sealed_length_is_what_closing_answered"
 ROLL = "run-repaired:steps=1: f1 produces a0 at once; 2: f1 rolls at once"
@@ -71,7 +71,7 @@ def test_a_run_goes_on_after_a_broken_rule_to_show_the_harm(check):
 def test_a_scope_without_clients_names_a_random_run_that_does_harm(check):
     said = check(LONG_SEAL, "roll-raft")
 
-    assert re.search(r"In a random run, .*: malachi-model simulate --seed \d+", harm_of(said))
+    assert re.search(r"In a random run, .*: malachi-model simulate .*--seed \d+", harm_of(said))
 
 
 def test_the_act_of_the_audit_that_an_edit_changes_is_marked(check):
