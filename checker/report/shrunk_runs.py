@@ -38,7 +38,7 @@ def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | N
         if run := script_of_trace(scope.script, scope.build(), trace):
             shrink = partial(_shrunk_script, scope, run, trace.law.name)
             smaller = call_model_function(f"shrinking the run in {scope.name}", shrink)
-            return smaller and _confirmed(scope, trace, smaller)
+            return _confirmed(scope, trace, smaller) if isinstance(smaller, Script) else None
     return None
 
 
