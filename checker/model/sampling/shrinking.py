@@ -9,12 +9,9 @@ from malachi_model.checker.model.cluster.ordered import RunStep
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered
-from malachi_model.checker.model.sampling.paths import PRODUCED
 from malachi_model.checker.model.sampling.player import Played, Player
 
 Steps = Sequence[Played]
-FREE = re.compile(rf"{PRODUCED.pattern}| in pages of [1-9]\d*|(?<= what is ).+| at once")
-"""Matches the parts of a script line that no state can make wrong, such as the size of a page."""
 MOST_TRIALS = 1_500
 SIMPLEST = Script(messages="apart")
 
@@ -84,13 +81,17 @@ class PathShrinker(Shrinker):
         """
         if not step.line:
             return _is_possible(step, player)
-        if not _is_act_of_audit(step):
-            offered = ACTS[parse_task(step.line, is_atomic=False).name].lines(player.situation())
-            if FREE.sub("", step.line) in {FREE.sub("", each) for each in offered}:
-                return True
+        if not _is_act_of_audit(step) and is_offered(_as_offered(step.line), player.situation()):
+            return True
         steps = [*(each.step for each in player.played), step]
         known = [each.step for each in self.smallest.played[: len(steps)]]
         return player.script == self.smallest.script and steps == known
+
+
+def _as_offered(line: str) -> str:
+    """Return a script line in the spelling in which its act offers it."""
+    line = re.sub(r"^a new consumer reads( \w)?(?= through)", r"\g<0> in pages of 1", line)
+    return line.replace(" at once in vain", " in vain")
 
 
 def has_audit_acts(player: Player) -> bool:
