@@ -2,12 +2,10 @@
 
 from collections.abc import Collection
 from contextlib import suppress
-from functools import partial
 from itertools import product
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.judging import JudgedRule
-from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
@@ -68,7 +66,7 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     assert isinstance(rule, JudgedRule), "a run is a model of the cluster"
     rules = rule.space.stepper.rules
     player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
-    call_model_function(f"going on with the run in {scope.name}", partial(_play, player, run))
+    call_model_function(f"going on with the run in {scope.name}", player.play_script)
     if not (harm := _broken_promise(player, Protocol(rules.repairs).new_violations(player))):
         return ""
     if player.is_audited:
@@ -76,13 +74,6 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     number, step = len(player.played), player.played[-1].step
     act = f" ({step.line.replace(' at once', '')})" if step.line else ""
     return f"the run goes on, and in step {number}{act}, {harm}."
-
-
-def _play(player: Player, run: Script) -> None:
-    for line in run.steps:
-        if not player.broken:
-            player.play(parse_step(line))
-    player.finish()
 
 
 def _harm_in_a_random_run() -> str:

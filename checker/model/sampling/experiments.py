@@ -66,7 +66,9 @@ def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozense
     """Play the one run of a scope, and return the invariants that it is wrongly excused for."""
     if not (tolerance.holes and are_rules_edited()):
         return frozenset()
-    return wrongly_excused(excused_in(replay_of(script, rules, is_traced=True).play(), tolerance))
+    # A broken rule ends the traced run. With `--without`, the run goes on as the other one does.
+    players = (replay_of(script, rules, is_traced=each).play() for each in (True, False))
+    return frozenset().union(*(wrongly_excused(excused_in(it, tolerance)) for it in players))
 
 
 def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
