@@ -78,6 +78,16 @@ def _describe_reading(it: answers.Consumed) -> str:
     return "; it ".join(parts) or "finds no range"
 
 
+def _describe_missing(it: answers.Consumed) -> str:
+    delivered = _delivered(it)
+    missing = [each for each in it.due - it.expired if each.value not in delivered]
+    keys = {each.position for each in missing}
+    streams = [each for each in it.streams if keys.intersection(each.positions)]
+    is_caught_up = any(each.ended == "caught up" for each in streams)
+    told = ", and is told that nothing is left" * is_caught_up
+    return f"does not get the promised {_stored(missing)}{told if streams else ': no range has it'}"
+
+
 def _describe_passing(it: answers.Consumed) -> str:
     holds = harm.no_cursor_passes_a_promised_record
     passed = (each for each in it.promised if not holds(replace(it, promised=frozenset({each}))))
@@ -142,6 +152,8 @@ def _describe_long_page(it: answers.Consumed) -> str:
 READINGS: Mapping[str, Callable[[answers.Consumed], str]] = {
     law.__name__: describe
     for law, describe in (
+        (harm.no_acknowledged_record_is_hidden, _describe_missing),
+        (harm.no_consumer_is_caught_up_while_records_are_stored, _describe_missing),
         (harm.no_cursor_passes_a_promised_record, _describe_passing),
         (harm.every_loss_is_told, _describe_untold_loss),
         (harm.no_record_is_delivered_twice, _describe_duplicate),
@@ -167,13 +179,13 @@ def _stored(records: Iterable[answers.Written]) -> str:
     """Return records with their places, such as `a0 (r0:1)`."""
     ordered = sorted((each.range_id, each.offset, each.value) for each in records)
     return ", ".join(
-        f"{_values([value])} ({_places([(at, offset)])})" for at, offset, value in ordered
+        f"{_values([value])} (offset {offset} of {range_name(at)})" for at, offset, value in ordered
     )
 
 
 def _skipped(skip: Skip) -> str:
     amount = "records" if skip.offsets is None else counted(skip.offsets, "record")
-    return f"{amount} from {_places([(skip.source_range_id, skip.from_offset)])} on"
+    return f"{amount} of {range_name(skip.source_range_id)} from offset {skip.from_offset}"
 
 
 def _places(places: Iterable[tuple[RangeId, int]]) -> str:
