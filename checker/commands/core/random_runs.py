@@ -35,8 +35,8 @@ Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 DOCUMENTED = Protocol(frozenset())
 REPAIRED = Protocol(frozenset(REPAIRS))
 TARGET = TargetProtocol()
-SAMPLE = 20
-"""How many seeds are handed to a core at once."""
+SAMPLE = 50
+"""How many seeds are handed to a core at once. Its fork costs as much as three runs."""
 
 
 def make_samples(
