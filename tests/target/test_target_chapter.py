@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
+from malachi_model.reference.hashing import phash2
 from malachi_model.reference.target import messages, values
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
@@ -77,6 +78,18 @@ def test_each_message_is_named_in_a_clause():
     unnamed = {kind.__name__ for kind in get_args(messages.Message)} - set(names(rules))
 
     assert unnamed == {"Response"}  # the frontend's section begins with it
+
+
+def test_the_printed_hash_is_the_portable_hash():
+    """[PLC-21] People port the chapter's function, and test their port on its table."""
+    printed = {}
+    exec(re.search(r"(?s)```python\n(.*?)```", TEXT)[1], printed)  # noqa: S102
+    keys = [bytes(range(256 - length, 256)) for length in range(40)]
+    special = {"missing": None, "empty": b""}
+    examples = {special.get(key, key.strip("`").encode()): int(it) for key, it in table("key")}
+
+    assert [printed["hash_of"](key) for key in keys] == [phash2(key, 2**32) for key in keys]
+    assert examples == {key: phash2(key, 2**32) for key in {*examples, *special.values()}}
 
 
 def test_service_is_promised_after_the_rounds_that_the_judge_waits():
