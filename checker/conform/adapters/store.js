@@ -1,0 +1,450 @@
+// A store of the target protocol, for Node.js 18 or later. It needs no packages.
+//
+//     malachi-model conform run --role store -- node store.js
+//
+// Each TGT-n is a clause of spec/target.md. The lines are described in docs/reference/roles.md.
+// The file has four parts: values, the disk, the rules, and the lines.
+//
+// A store for production also needs a network, an append-only file for the records of a copy,
+// and checksums. This one rewrites a copy at each change, and learns of damage from an event.
+
+"use strict";
+
+const crypto = require("node:crypto");
+const fs = require("node:fs");
+const path = require("node:path");
+const { isDeepStrictEqual: same } = require("node:util");
+
+// ---- Values ----
+
+// Offsets can pass 2^53, so every integer is a BigInt here.
+function decode(text) {
+  return JSON.parse(text, (_key, value) => {
+    if (typeof value === "number") return BigInt(value);
+    if (typeof value?.["#bigint"] === "string") return BigInt(value["#bigint"]);
+    return value;
+  });
+}
+
+function encode(whole) {
+  return JSON.stringify(whole, (_key, value) => {
+    if (typeof value !== "bigint") return value;
+    return Number.isSafeInteger(Number(value)) ? Number(value) : { "#bigint": String(value) };
+  });
+}
+
+const min = (a, b) => (a < b ? a : b);
+const max = (a, b) => (a > b ? a : b);
+
+/** A segment's id as a string, for use as the key of a Map. */
+function keyOf({ range_id, seq }) {
+  return `${range_id.topic}/${range_id.seq}/${seq}`;
+}
+
+function byteLength(bytes) {
+  if (bytes === null) return 0;
+  if (typeof bytes === "string") return Buffer.byteLength(bytes, "utf8");
+  return Buffer.byteLength(bytes["#bytes"], "base64");
+}
+
+/** [PRD-1] The size of a record in bytes. */
+function sizeOf({ key, value, headers }) {
+  let size = 39 + byteLength(key) + byteLength(value);
+  for (const [name, content] of headers) size += 8 + byteLength(name) + byteLength(content);
+  return BigInt(size);
+}
+
+function endOf(span) {
+  return span.start + BigInt(span.records.length);
+}
+
+/** The part of a span from `start` to below `end`. It begins at `start`, also if it is empty. */
+function slice(span, start, end) {
+  const from = Number(start - span.start);
+  const to = Math.max(from, Number(end - span.start));
+  return { start, records: span.records.slice(from, to), requests: span.requests.slice(from, to) };
+}
+
+/** The offsets of a request's batch in a span, or null if the span does not have it. */
+function findBatch(span, request) {
+  const isOurs = (other) => same(other, request);
+  const first = span.requests.findIndex(isOurs);
+  if (first < 0) return null;
+  const last = span.requests.findLastIndex(isOurs);
+  return { start: span.start + BigInt(first), end: span.start + BigInt(last + 1) };
+}
+
+function emptyCopy(id, start) {
+  return { id, span: { start, records: [], requests: [] }, size: 0n, status: "open", move: 0n };
+}
+
+/** A sound copy still has every record that it ever confirmed. */
+function isSound(copy) {
+  return copy.status === "open" || copy.status === "fenced";
+}
+
+/** The copy with those records of the span that lie at or above its end. It must reach the span. */
+function extended(copy, span) {
+  const added = slice(span, endOf(copy.span), endOf(span));
+  return {
+    ...copy,
+    span: {
+      start: copy.span.start,
+      records: copy.span.records.concat(added.records),
+      requests: copy.span.requests.concat(added.requests),
+    },
+    size: added.records.reduce((size, record) => size + sizeOf(record), copy.size),
+  };
+}
+
+// ---- The disk ----
+
+/** The durable fields: `disk.json` has the disk's id, and each copy has a file of its own. */
+class Folder {
+  constructor(root) {
+    this.root = root;
+    this.disk = null;
+    this.copies = new Map();
+    // Any other file is left over from a write that a crash interrupted.
+    for (const name of fs.readdirSync(root)) {
+      if (name === "disk.json") {
+        this.disk = this.read(name);
+      } else if (name.endsWith(".copy.json")) {
+        const copy = this.read(name);
+        this.copies.set(keyOf(copy.id), copy);
+      }
+    }
+  }
+
+  saveDisk(disk) {
+    this.write("disk.json", disk);
+    this.disk = disk;
+  }
+
+  saveCopy(copy) {
+    const key = keyOf(copy.id);
+    if (same(copy, this.copies.get(key))) return;
+    // A topic's name may be too long for a file, or differ from another only in case.
+    const name = crypto.createHash("sha256").update(key).digest("hex");
+    this.write(`${name}.copy.json`, copy);
+    this.copies.set(key, copy);
+  }
+
+  read(name) {
+    return decode(fs.readFileSync(path.join(this.root, name), "utf8"));
+  }
+
+  /** Replace a file, all or nothing. Once this returns, a loss of power keeps the new content. */
+  write(name, value) {
+    const draft = path.join(this.root, "draft");
+    fs.writeFileSync(draft, encode(value));
+    sync(draft);
+    fs.renameSync(draft, path.join(this.root, name));
+    sync(this.root);
+  }
+}
+
+function sync(file) {
+  const descriptor = fs.openSync(file, "r");
+  try {
+    fs.fsyncSync(descriptor);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+// ---- The rules ----
+
+class Store {
+  constructor(broker, settings, folder) {
+    this.broker = broker;
+    this.settings = settings;
+    this.folder = folder;
+    // For each open copy of which this store is the primary: `confirmed`, the highest end of each
+    // follower by broker, and `waiting`, the answers that wait for a majority. A crash loses both.
+    this.leads = new Map();
+    this.outbox = [];
+  }
+
+  /** Handle one event, and return its messages. By then, all that is durable has been written. */
+  step(sender, event) {
+    this.outbox = [];
+    this.dispatch(sender, event);
+    return this.outbox;
+  }
+
+  dispatch(sender, event) {
+    switch (event.type) {
+      case "Start": return this.onStart(event);
+      case "Append": return this.onAppend(sender, event);
+      case "Replicate": return this.onReplicate(event);
+      case "Holds": return this.onHolds(event);
+      case "Fence": return this.onFence(sender, event);
+      case "SendTail": return this.onSendTail(sender, event);
+      case "Tail": return event.segment.seal ? this.onSealedTail(event) : this.onHeadTail(event);
+      case "Remove": return this.onRemove(event);
+      case "Damage": return this.dropRecords(event.segment_id, "damaged");
+      case "Read": return this.onRead(sender, event);
+      case "Locate": return this.onLocate(sender, event);
+      case "ListCopies": return this.onListCopies(sender);
+      case "CheckDisk": return this.onCheckDisk(sender, event);
+      default: return undefined; // A tick, like any event that no rule names, changes nothing.
+    }
+  }
+
+  send(dest, body) {
+    this.outbox.push({ src: this.broker, dest, body });
+  }
+
+  get disk() {
+    return this.folder.disk;
+  }
+
+  isPrimary(segment) {
+    return same(segment.replicas[0], this.disk);
+  }
+
+  isListed(segment) {
+    return segment.replicas.some((disk) => same(disk, this.disk));
+  }
+
+  /** A store without a copy acts as if it had an empty, open one. */
+  copyOf(segment) {
+    return this.folder.copies.get(keyOf(segment.id)) ?? emptyCopy(segment.id, segment.start);
+  }
+
+  /** Write a copy. [TGT-9] If it is no longer open, each answer that waits becomes `Closed`. */
+  save(copy) {
+    this.folder.saveCopy(copy);
+    const lead = this.leads.get(keyOf(copy.id));
+    if (!lead || copy.status === "open") return;
+    this.leads.delete(keyOf(copy.id));
+    for (const { to, answer } of lead.waiting) {
+      this.send(to, { type: "Closed", request: answer.request, segment_id: copy.id });
+    }
+  }
+
+  /** [TGT-1] A blank disk gets a new id. [TGT-2] Any other start fences every open copy. */
+  onStart({ fresh_id }) {
+    if (this.disk === null) this.folder.saveDisk({ broker: this.broker, id: fresh_id });
+    // Only this step writes several files. If a crash interrupts it, the next start finishes it.
+    for (const copy of this.folder.copies.values()) {
+      if (copy.status === "open") this.save({ ...copy, status: "fenced" });
+    }
+  }
+
+  /** [TGT-3] Store a batch once. */
+  onAppend(sender, { request, segment, records }) {
+    const copy = this.copyOf(segment);
+    const batch = findBatch(copy.span, request);
+    const about = { request, segment_id: segment.id };
+
+    // [TGT-4] `Absent` sends the batch to another segment, so it needs certainty.
+    if (!this.isPrimary(segment) || !isSound(copy)) {
+      this.send(sender, { type: "Closed", ...about });
+      return;
+    }
+    if (copy.status === "fenced") {
+      this.send(sender, { type: batch ? "Closed" : "Absent", ...about });
+      return;
+    }
+
+    const end = endOf(copy.span);
+    if (batch) {
+      this.wait(segment, batch.end, sender, { type: "Stored", ...about, offset: batch.start });
+    } else if (copy.size >= this.settings.segment_max_bytes) {
+      // [TGT-5] The refusal waits, or the frontend's fences could overtake the batches before it.
+      this.wait(segment, end, sender, { type: "Absent", ...about });
+    } else {
+      const span = { start: end, records, requests: records.map(() => request) };
+      this.save(extended(copy, span));
+      this.wait(segment, endOf(span), sender, { type: "Stored", ...about, offset: end });
+    }
+    this.replicate(segment);
+    this.sendDueAnswers(segment);
+  }
+
+  /** Hold an answer back until a majority has reached `end`. The same answer waits only once. */
+  wait(segment, end, to, answer) {
+    const key = keyOf(segment.id);
+    if (!this.leads.has(key)) this.leads.set(key, { confirmed: new Map(), waiting: [] });
+    const { waiting } = this.leads.get(key);
+    const entry = { end, to, answer };
+    if (!waiting.some((other) => same(other, entry))) waiting.push(entry);
+  }
+
+  /** The highest end that a follower has confirmed, or else the segment's start. */
+  confirmedEnd(segment, follower) {
+    return this.leads.get(keyOf(segment.id))?.confirmed.get(follower.broker) ?? segment.start;
+  }
+
+  /** [TGT-8] The highest offset that a majority of the listed disks has reached. */
+  committedEnd(segment) {
+    const ends = segment.replicas.slice(1).map((follower) => this.confirmedEnd(segment, follower));
+    ends.push(endOf(this.copyOf(segment).span));
+    ends.sort((a, b) => Number(b - a));
+    const majority = Math.floor(ends.length / 2) + 1;
+    return ends[majority - 1];
+  }
+
+  /** [TGT-6] Send each follower all that it has not confirmed, so that a loss leaves no gap. */
+  replicate(segment) {
+    const { span } = this.copyOf(segment);
+    for (const follower of segment.replicas.slice(1)) {
+      const missing = slice(span, this.confirmedEnd(segment, follower), endOf(span));
+      if (missing.records.length > 0) {
+        this.send(follower.broker, { type: "Replicate", segment, span: missing });
+      }
+    }
+  }
+
+  /** [TGT-8] Send the answers whose records a majority has. */
+  sendDueAnswers(segment) {
+    const lead = this.leads.get(keyOf(segment.id));
+    const committed = this.committedEnd(segment);
+    for (const { end, to, answer } of lead.waiting) {
+      if (end <= committed) this.send(to, answer);
+    }
+    lead.waiting = lead.waiting.filter(({ end }) => end > committed);
+  }
+
+  /** [TGT-7] Confirm only on an open copy of a listed disk: a fenced end may be the seal. */
+  onReplicate({ segment, span }) {
+    const copy = this.copyOf(segment);
+    if (!this.isListed(segment) || copy.status !== "open") return;
+    const longer = extended(copy, span);
+    this.save(longer);
+    const holds = { type: "Holds", segment, disk: this.disk, end: endOf(longer.span) };
+    this.send(segment.replicas[0].broker, holds);
+  }
+
+  /** [TGT-8] Note a follower's end. Confirmations overtake each other, so the highest counts. */
+  onHolds({ segment, disk, end }) {
+    const lead = this.leads.get(keyOf(segment.id));
+    if (!lead) return;
+    lead.confirmed.set(disk.broker, max(end, this.confirmedEnd(segment, disk)));
+    this.sendDueAnswers(segment);
+  }
+
+  /** [TGT-9] Fence a sound copy. A store that has lost records has no vote, and is silent. */
+  onFence(sender, { segment }) {
+    const copy = this.copyOf(segment);
+    if (!this.isListed(segment) || !isSound(copy)) return;
+    this.save({ ...copy, status: "fenced" });
+    this.send(sender, {
+      type: "Fenced",
+      segment_id: segment.id,
+      disk: this.disk,
+      end: endOf(copy.span),
+      size: copy.size,
+    });
+  }
+
+  /** [TGT-10] Send a tail from a sound copy. That of a sealed segment ends exactly at the seal. */
+  onSendTail(sender, { segment, start, to }) {
+    const copy = this.copyOf(segment);
+    const end = segment.seal ? segment.seal.end : endOf(copy.span);
+    if (!isSound(copy) || endOf(copy.span) < end) return;
+    this.send(to, { type: "Tail", segment, span: slice(copy.span, start, end), asker: sender });
+  }
+
+  /** [TGT-11] Level a fenced copy of a head, and report its new end. */
+  onHeadTail({ segment, span, asker }) {
+    const copy = this.copyOf(segment);
+    if (copy.status !== "fenced" || endOf(copy.span) < span.start) return;
+    this.save(extended(copy, span));
+    this.onFence(asker, { segment });
+  }
+
+  /** [TGT-12] Heal a copy of any status. Its `move` protects it from a late `Remove`. */
+  onSealedTail({ segment, span }) {
+    const copy = this.copyOf(segment);
+    if (endOf(copy.span) < span.start) return;
+    const move = max(copy.move, segment.moves + 1n);
+    this.save({ ...extended(copy, span), status: "fenced", move });
+  }
+
+  /** [TGT-13] Remove a copy, unless it was made for a move that the sender had not seen. */
+  onRemove({ segment_id, moves }) {
+    const copy = this.folder.copies.get(keyOf(segment_id));
+    if (copy && moves !== null && copy.move > moves) return;
+    this.dropRecords(segment_id, "removed");
+  }
+
+  /** [TGT-14] Keep a marker for a copy that is gone, so that a late batch cannot open it again. */
+  dropRecords(segmentId, status) {
+    const copy = this.folder.copies.get(keyOf(segmentId));
+    if (copy) this.save({ ...emptyCopy(segmentId, copy.span.start), status, move: copy.move });
+  }
+
+  /** [TGT-15] Serve only records that stay: those below the seal, or below the committed end. */
+  onRead(sender, { request, segment, start, max_records }) {
+    const copy = this.copyOf(segment);
+    const about = { request, segment_id: segment.id };
+    const below = (end) => slice(copy.span, start, min(end, start + max_records));
+    if (segment.seal) {
+      const span = below(segment.seal.end);
+      if (span.records.length > 0) this.send(sender, { type: "Served", ...about, span });
+    } else if (this.isPrimary(segment) && copy.status === "open") {
+      this.send(sender, { type: "Served", ...about, span: below(this.committedEnd(segment)) });
+    } else {
+      this.send(sender, { type: "Closed", ...about });
+    }
+  }
+
+  /** [TGT-16] Say whether a batch lies below the seal. A short copy cannot know, and is silent. */
+  onLocate(sender, { request, segment }) {
+    const { span } = this.copyOf(segment);
+    if (endOf(span) < segment.seal.end) return;
+    const batch = findBatch(span, request);
+    const about = { request, segment_id: segment.id };
+    if (batch && batch.start < segment.seal.end) {
+      this.send(sender, { type: "Stored", ...about, offset: batch.start });
+    } else {
+      this.send(sender, { type: "Absent", ...about });
+    }
+  }
+
+  /** [TGT-17] Report each copy that is not removed. */
+  onListCopies(sender) {
+    const copies = [];
+    for (const { id, status, span, size, move } of this.folder.copies.values()) {
+      if (status !== "removed") copies.push([id, { status, end: endOf(span), size, move }]);
+    }
+    this.send(sender, { type: "Inventory", disk: this.disk, copies });
+  }
+
+  /** [TGT-24] Tell a vnode that the disk which it knows is gone. */
+  onCheckDisk(sender, { disk }) {
+    if (!same(disk, this.disk)) this.send(sender, { type: "Formatted", old: disk, new: this.disk });
+  }
+}
+
+// ---- The lines ----
+
+/** The lines of a stream. Only "\n" ends one: `readline` may also split inside a JSON string. */
+async function* linesOf(stream) {
+  let rest = "";
+  for await (const chunk of stream.setEncoding("utf8")) {
+    const lines = (rest + chunk).split("\n");
+    rest = lines.pop();
+    yield* lines;
+  }
+}
+
+async function main() {
+  let store = null;
+  for await (const line of linesOf(process.stdin)) {
+    const { src, dest, body } = decode(line);
+    let sends = [];
+    if (body.type === "Init") {
+      store = new Store(dest, body.settings, new Folder(body.folder));
+    } else {
+      sends = store.step(src, body);
+    }
+    const done = { type: "Done", in_reply_to: body.msg_id, sends };
+    process.stdout.write(`${encode({ src: dest, dest: "harness", body: done })}\n`);
+  }
+}
+
+main();
