@@ -61,6 +61,7 @@ def test_an_open_hole_does_not_excuse_the_harm_of_an_edit(copy):
 
     assert done.returncode == Exit.BROKEN
     assert "broken: no_acknowledged_record_is_hidden" in done.stdout
+    assert "--record-rules" in done.stdout
     assert copy.run("check", HALF_READ).returncode == Exit.OK
 
 

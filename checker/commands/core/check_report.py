@@ -418,10 +418,22 @@ def failure_lines(
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
     yield from () if effect else known_finding_hint(scope, law.name)
+    yield from _experiment_lines(scope, law.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
         yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
+
+
+def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
+    """Yield why a known hole does not excuse a run in which it is open, if that is the case."""
+    if not (scope.script and scope.script.steps):
+        return
+    from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
+
+    if invariant in unexcused_invariants(scope):
+        yield "  A known hole is open in this run, but only your edit breaks this invariant here."
+        yield "  If the edit moves a hole on purpose: malachi-model check --record-rules"
 
 
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:

@@ -107,10 +107,12 @@ def _end_process(process: subprocess.Popen[bytes]) -> None:
 
 def serve_replays() -> None:
     """Answer each `Replay` on standard input with its `Replayed`, or None, until the input ends."""
-    while sys.stdin.buffer.peek():  # type: ignore[attr-defined]
-        request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
-        pickle.dump(_replayed(request), sys.stdout.buffer)
-        sys.stdout.buffer.flush()
+    answers, sys.stdout = sys.stdout.buffer, sys.stderr  # a rule may print
+    with suppress(EOFError):
+        while True:
+            request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
+            pickle.dump(_replayed(request), answers)
+            answers.flush()
 
 
 def _replayed(replay: Replay) -> Replayed | None:

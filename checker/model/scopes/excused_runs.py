@@ -8,13 +8,19 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import islice
 
+from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.space import Doing, Move, Space, State
-from malachi_model.checker.model.sampling.experiments import excused_in, wrongly_excused
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.experiments import (
+    excused_in,
+    unexcused_in,
+    wrongly_excused,
+)
 from malachi_model.checker.model.sampling.paths import script_of_tasks
 from malachi_model.checker.model.sampling.player import Player
-from malachi_model.checker.model.sampling.shrinking import Shrinker, script_of
+from malachi_model.checker.model.sampling.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.model.scopes.counts import HOLE, recorded_counts
@@ -71,9 +77,7 @@ def _harmful_paths(space: Space) -> Iterator[list[Doing]]:
 
 
 def _shrunk_if_wrongly_excused(run: Script, repairs: frozenset[str]) -> Script | None:
-    name = naming.name_of_run(run, repairs)
-    rules, holes = naming.rules_of(name), naming.tolerated_findings(name)
-    tolerance = tolerance_for(holes, rules, is_today=run.callers == "today")
+    rules, tolerance = _rules_and_tolerance(naming.name_of_run(run, repairs), run)
 
     def is_wrongly_excused(player: Player) -> bool:
         return bool(wrongly_excused(excused_in(player, tolerance)))
@@ -81,4 +85,17 @@ def _shrunk_if_wrongly_excused(run: Script, repairs: frozenset[str]) -> Script |
     failed = Player(run, rules).play_script()
     if not is_wrongly_excused(failed):
         return None
-    return script_of(Shrinker(failed, lambda it: Player(it, rules), is_wrongly_excused).shrink())
+    shrinker = PathShrinker(failed, lambda it: Player(it, rules), is_wrongly_excused)
+    return script_of(shrinker.shrink())
+
+
+def unexcused_invariants(scope: Scope) -> frozenset[str]:
+    """Return the invariants that a scope of one run breaks although a known hole is open."""
+    if not (scope.script and scope.script.steps):
+        return frozenset()
+    return unexcused_in(scope.script, *_rules_and_tolerance(scope.name, scope.script))
+
+
+def _rules_and_tolerance(name: str, run: Script) -> tuple[Rules, Tolerance]:
+    rules, holes = naming.rules_of(name), naming.tolerated_findings(name)
+    return rules, tolerance_for(holes, rules, is_today=run.callers == "today")

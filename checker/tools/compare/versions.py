@@ -219,6 +219,7 @@ class Importer:
         """Install this importer, and return the name of the version's package."""
         sys.meta_path.insert(0, self)
         sys.modules[f"{self.package}.checker.search.model"] = contract
+        sys.modules[f"{self.package}.old_names"] = sys.modules[f"{PACKAGE}.old_names"]
         return self.package
 
     def __exit__(self, *_: object) -> None:
