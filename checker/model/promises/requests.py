@@ -36,11 +36,14 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     """Tell the invariants that a produce failed, and whether it was allowed to fail.
 
     It was allowed to fail if there was a valid reason, such as a fault, at any time while it
-    was pending. A hard policy that leaves no place is a reason for that error alone.
+    was pending. A hard policy that leaves no place is a reason for that error alone, even
+    if the command that bound it got no answer.
     """
     values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
     is_excused = fact.is_overlapped or may_fail(observer) or not values <= unexcused
-    is_excused |= fact.topic is not None and is_placement_impossible(observer, fact.topic)
+    if fact.topic is not None:
+        policies = known_policies(observer, fact.topic)
+        is_excused |= any(_leaves_no_place(policy_placement(observer, it)) for it in policies)
     observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
     observer.expose(observer.name, unexcused=unexcused - values)
 
@@ -120,15 +123,22 @@ def placement_rules(observer: Observation, spread_by: str | None) -> Wish:
 
 def topic_placement(observer: Observation, topic: TopicName) -> Wish:
     """Return the rules by which this step's frontend must place the replicas of a topic."""
-    policy_name = PolicyName(str(known_policies(observer, topic)[0]))
-    policy = observer.configuration.policies.get(policy_name)
+    return policy_placement(observer, known_policies(observer, topic)[0])
+
+
+def policy_placement(observer: Observation, name: Hashable) -> Wish:
+    """Return the rules by which this step's frontend must place replicas under a named policy."""
+    policy = observer.configuration.policies.get(PolicyName(str(name)))
     spread_by = observer.configuration.options.spread_by if policy is None else policy.spread_by
     return placement_rules(observer, spread_by)
 
 
 def is_placement_impossible(observer: Observation, topic: TopicName) -> bool:
     """Return whether a hard placement policy finds too few racks or zones for a topic's segment."""
-    wish = topic_placement(observer, topic)
+    return _leaves_no_place(topic_placement(observer, topic))
+
+
+def _leaves_no_place(wish: Wish) -> bool:
     return wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
 
 

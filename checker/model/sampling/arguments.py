@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.cluster.auditing import KEYS
 from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.rolling import RANGE
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.situation import Situation
 from malachi_model.checker.model.cluster.state import BITS
@@ -98,6 +99,10 @@ def _batch(dice: "Dice", now: Situation, offered: str) -> str:
     return now.new_records("".join(dice.pick(KEYS) for _ in range(count)))
 
 
+def _policy(dice: "Dice", _now: Situation, offered: str) -> str:
+    return "undefined" if dice.flip(0.3) else offered
+
+
 def _unchanged(_dice: "Dice", _now: Situation, offered: str) -> str:
     return offered
 
@@ -111,20 +116,30 @@ ARGUMENTS: Mapping[str, Callable[["Dice", Situation, str], str]] = {
     r"time passes(?: by \d+)?": _step,
     r"(?<=jumps by )-?\d+": _jump,
     r"offset \d+ in segment \d+": _start,
+    r"(?<=binds . to )(?:anywhere|undefined)": _policy,
     r"^(?:the consumer|consumer \d)": _unchanged,
 }
 """For the regex of each free argument, the function that draws its words from the offered ones."""
 _ANY_ARGUMENT = re.compile("|".join(f"({each})" for each in ARGUMENTS))
 _DRAWS = tuple(ARGUMENTS.values())
+_MERGE = re.compile(f"(?<=merges ){RANGE} and {RANGE}")
 
 
 def with_drawn_arguments(line: str, dice: "Dice", now: Situation) -> str:
     """Return a line that an act offers in the state `now`, with its free arguments drawn anew."""
+    if _MERGE.search(line) and dice.flip(0.5):
+        return _with_ranges_swapped(line)
     return _ANY_ARGUMENT.sub(lambda it: _DRAWS[(it.lastindex or 1) - 1](dice, now, it[0]), line)
 
 
 def is_offered(line: str, now: Situation) -> bool:
     """Return whether a line's act offers it now, apart from its free arguments and `at once`."""
     offered = ACTS[parse_task(line, is_atomic=False).name].lines(now)
-    wanted = {_ANY_ARGUMENT.sub("", each) for each in (line, line.removesuffix(" at once"))}
-    return any(_ANY_ARGUMENT.sub("", each) in wanted for each in offered)
+    bare = _ANY_ARGUMENT.sub("", line).removesuffix(" at once")
+    wanted = bare, _with_ranges_swapped(bare)
+    return any(_ANY_ARGUMENT.sub("", it).removesuffix(" at once") in wanted for it in offered)
+
+
+def _with_ranges_swapped(line: str) -> str:
+    """Return a line with the two ranges of its merge, if it is one, in the other order."""
+    return _MERGE.sub(r"\2 and \1", line)

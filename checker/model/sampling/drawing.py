@@ -63,9 +63,14 @@ CHANGES = (
 CHANGES_OF_REPLICAS = (
     ("fail_over", "produce"),
     ("stop_and_fail_over", "all_come_back", "produce"),
-    ("stop", "heal", "all_come_back"),
+    ("isolate", "produce", "fail_over", "come_back", "cut_overruns"),
+    ("isolate", "produce", "come_back", "sweep_and_fence"),
+    ("isolate", "produce", "come_back", "stop", "refresh", "all_come_back"),
+    ("stop", "produce", "come_back", "sweep_and_fence"),
+    ("sweep_and_fence", "stop", "heal", "all_come_back"),
     ("replace_replica",),
 )
+"""The changes that need replicas. Most leave the copies of a segment with different ends."""
 LAST_ACTS = (
     *("produce", "produce", "produce_and_wait", "sweep", "sweep_and_fence", "reshape", "commit"),
     *("restart", "restart", "restart", "refresh", "refresh_view", "recover"),
@@ -97,7 +102,7 @@ class Theme(Enum):
     BUSY_FRONTEND = auto()
     """One frontend does every act, on two topics, and its refreshes are slow."""
     LAGGING_FOLLOWERS = auto()
-    """Followers often miss a batch, and a broker stops before the audit."""
+    """Followers often miss a batch, replicas change, and brokers stop before the audit."""
     SLEEPING_FRONTENDS = auto()
     """Frontends that hold state do nothing while another makes many changes, and then act."""
 
@@ -124,7 +129,7 @@ class Mix(NamedTuple):
     delay_rate: float
     look_rate: float
     time_rate: float
-    """How often time passes after an act."""
+    """How often time passes, or things settle, after an act."""
     care_rate: float
     """How often a frontend that is behind refreshes before it acts.
 
@@ -137,7 +142,7 @@ def draw_cluster(dice: Dice) -> Script:
     replicas = dice.pick((1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 4, 5))
     brokers = replicas + dice.pick((0, 1, 1, 2, 3) if replicas > 1 else (0, 1, 1, 2))
     domains = dice.pick((replicas, *range(1, replicas + 1)))
-    racks = _draw_racks(dice, brokers, domains) if dice.flip(0.15) else []
+    racks = _draw_racks(dice, brokers, domains) if dice.flip(0.05 if replicas == 1 else 0.2) else []
     window = dice.pick(WINDOWS)
     return Script(
         brokers=brokers,
@@ -172,7 +177,7 @@ def draw_mix(dice: Dice, script: Script) -> Mix:
     if script.replicas > 1:
         choices += OF_REPLICAS * 2
     if script.racks:
-        choices += ["membership"] * 6
+        choices += ["membership"] * 6 + ["commit"] * 3
     own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
     if "heal" in own:
         own.append("stop")  # there is little to heal without it
@@ -234,11 +239,15 @@ class Drawer:
             self._begin_act("f1 creates u at once")
         while dice.flip(0.4):
             self._run_at_once("begin_at")
+        if player.script.racks and dice.flip(0.6):
+            self._run_at_once(dice.pick(("bind", "bind", "hear_of_racks")))
         if is_sleepy:
             for _ in range(dice.pick((1, 2, 2))):
                 self._play_a_sleep()
+        elif self._theme is Theme.LAGGING_FOLLOWERS:
+            self._play_acts(dice.pick((6, 10, 16)))
         else:
-            self._play_acts(dice.pick((10, 16, 24, MOST_ACTS)))
+            self._play_acts(dice.pick((8, 14, 20, MOST_ACTS)))
         self._deliver_all_messages()
         if player.script.replicas > 1:
             self._stop_brokers()
@@ -255,14 +264,20 @@ class Drawer:
                 self._run_at_once("refresh", acting)
             self._begin_act(line, acting)
             self._deliver_due_messages()
+            if self._theme is Theme.LAGGING_FOLLOWERS and dice.flip(0.1):
+                for each in dice.pick(CHANGES_OF_REPLICAS):
+                    self._begin_act(self._line_of(ACTS[each], is_valid=True), acting)
+                    self._deliver_due_messages()
             if dice.flip(mix.time_rate):
-                self._run_at_once("pass_time")
+                self._run_at_once(dice.pick(("pass_time", "pass_time", "settle")))
             self._time += 1
 
     def _stop_brokers(self) -> None:
         """Stop some brokers that the audit has to do without, and perhaps heal their segments."""
         dice, is_lagging = self._dice, self._theme is Theme.LAGGING_FOLLOWERS
         count = dice.pick((1, 1, 2, 3) if is_lagging else (0, 0, 0, 0, 1, 1, 2, 3))
+        if count and dice.flip(0.3):  # so that healing meets the latest records
+            self._run_at_once("sweep_and_fence")
         for _ in range(count):
             self._run_at_once("stop")
         for _ in range(dice.pick(range(count + 1))):  # the audit first brings a majority back
@@ -333,6 +348,9 @@ class Drawer:
             return ""
         now = self._player.situation()
         lines = [each for each in act.offers(now) if not (is_valid and each.endswith(" in vain"))]
+        if act.kind == "stop":  # the fault of a primary has most effects
+            primaries = {it for _, one in (*now.sealed, *now.heads) for it in one.replica_set[:1]}
+            lines += [each for each in lines if not primaries.isdisjoint(each.split())] * 3
         return with_drawn_arguments(self._dice.pick(lines), self._dice, now) if lines else ""
 
     def _draw_line(self) -> str:
@@ -418,7 +436,7 @@ class Drawer:
                 self._run_at_once(dice.pick(READS), name)
             else:
                 topic = topic_suffix(dice.pick(player.situation().topics or [TOPIC]), "in")
-                self._begin_act(f"the consumer reads{topic} through {name} at once")
+                self._begin_act(f"the consumer reads{topic} through {name}")
             self._begin_act(f"{name} is asked at once")
 
     def _read_in_turns(self, one: str, other: str) -> None:
@@ -431,4 +449,4 @@ class Drawer:
         consumer = f"consumer {dice.pick(range(2, 10))}"
         for name in (one, other) * dice.pick((1, 2, 3)):
             page = f"a page of {dice.pick((1, 2, 3))}"
-            self._begin_act(f"{consumer} reads {page}{topic} through {name} at once")
+            self._begin_act(f"{consumer} reads {page}{topic} through {name}")

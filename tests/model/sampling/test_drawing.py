@@ -184,3 +184,10 @@ def test_the_audit_writes_before_and_after_it_restores_racks_and_policies(is_har
     assert writes[0] < lines.index("f2 binds t to nothing") < writes[-1]
     assert not player.broken
     assert len(player.history.acknowledged) == (2 if is_hard else 4)
+
+
+@pytest.mark.parametrize("fault", ["gets no answer", "is lost"])
+def test_a_hard_policy_whose_binding_got_no_answer_may_refuse_the_audit_s_writes(fault):
+    line = f"f1 binds t to zones at once, but bind_topic_policy {fault}"
+
+    assert not broken_at_the_end(line, brokers=2, replicas=2, racks="a b")
