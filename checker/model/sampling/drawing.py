@@ -16,7 +16,7 @@ A change here gives seeds other runs, so `check` may miss what it caught: run
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from itertools import chain
+from itertools import chain, pairwise
 from random import Random
 from typing import NamedTuple, TypeVar
 
@@ -25,7 +25,7 @@ from malachi_model.checker.model.cluster.ordered import RunStep
 from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, parse_task
 from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import topic_suffix
-from malachi_model.checker.model.cluster.state import TOPIC
+from malachi_model.checker.model.cluster.state import TOPIC, segment_name
 from malachi_model.checker.model.sampling.arguments import with_drawn_arguments
 from malachi_model.checker.model.sampling.player import Player
 
@@ -47,19 +47,22 @@ WINDOWS = (1, 2, 3, 10, 60, 5000)
 """The timeouts of a fence, in milliseconds."""
 ROLL = ("sweep_and_fence", "produce")
 CHANGES = (
-    *[ROLL] * 4,
+    *[ROLL] * 5,
     *[("reshape", "produce")] * 3,
     *[("reshape",)] * 2,
-    *[("expire",)] * 2,
     ("sweep", "send_fences"),
-    ("drop",),
     ("commit",),
     ("pass_time",),
-    ("create_again", "produce"),
-    ("end_topic", "end_topic", "create", "create", "produce"),
     ("move_topic",),
 )
 """What one frontend does while others sleep: rows of acts, each as often as its weight says."""
+REMOVALS = (
+    *[("expire",)] * 3,
+    ("drop",),
+    *[("create_again", "produce")] * 2,
+    *[("end_topic", "end_topic", "create", "create", "produce")] * 2,
+)
+"""The changes that may remove a range's last segment, or a whole topic."""
 CHANGES_OF_REPLICAS = (
     ("fail_over", "produce"),
     ("stop_and_fail_over", "all_come_back", "produce"),
@@ -76,8 +79,6 @@ LAST_ACTS = (
     *("restart", "restart", "restart", "refresh", "refresh_view", "recover"),
 )
 """The acts that leave a frontend with state of its own: heads, counters, rolls, pending reads."""
-FIRST_ACTS = (*["refresh", "refresh_view"] * 3, "recover", "send_fences")
-"""What the timers of a frontend do when it wakes."""
 READS = ("consume_anew", "page_history", "read_history", "read_offsets", "read_at")
 """The ways to read that a probe uses now and then, beside a consumer that goes on."""
 
@@ -242,8 +243,9 @@ class Drawer:
         if player.script.racks and dice.flip(0.6):
             self._run_at_once(dice.pick(("bind", "bind", "hear_of_racks")))
         if is_sleepy:
-            for _ in range(dice.pick((1, 2, 2))):
-                self._play_a_sleep()
+            is_careful = dice.flip(0.65)
+            for _ in range(dice.pick((1, 1, 2))):
+                self._play_a_sleep(is_careful=is_careful)
         elif self._theme is Theme.LAGGING_FOLLOWERS:
             self._play_acts(dice.pick((6, 10, 16)))
         else:
@@ -255,13 +257,12 @@ class Drawer:
 
     def _play_acts(self, count: int, name: str = "") -> None:
         """Draw some acts from the mix, for the frontend `name` or each for any frontend."""
-        dice, mix, player = self._dice, self._mix, self._player
+        dice, mix = self._dice, self._mix
         for _ in range(count):
             acting = name or self._draw_frontend()
             line = self._draw_line()
-            is_careful = not name and "F " in line and dice.flip(mix.care_rate)
-            if is_careful and player.is_behind(acting):
-                self._run_at_once("refresh", acting)
+            if not name and "F " in line and dice.flip(mix.care_rate):
+                self._catch_up(acting)
             self._begin_act(line, acting)
             self._deliver_due_messages()
             if self._theme is Theme.LAGGING_FOLLOWERS and dice.flip(0.1):
@@ -285,43 +286,51 @@ class Drawer:
 
     # Sleep
 
-    def _play_a_sleep(self) -> None:
-        """Give all frontends but one some state, let that one make changes, and wake the others."""
-        dice, script, names = self._dice, self._player.script, self._player.setup.frontends
+    def _play_a_sleep(self, *, is_careful: bool) -> None:
+        """Give all frontends but one some state, let that one make changes, and wake the others.
+
+        A careful run deletes no topic and no last segment, and no frontend writes before it has
+        refreshed. With the documented rules, each of these mostly ends a run at a known hole.
+        """
+        dice, player, names = self._dice, self._player, self._player.setup.frontends
         awake = dice.pick(names)
         sleepers = [each for each in names if each != awake]
-        changes = CHANGES + (CHANGES_OF_REPLICAS if script.replicas > 1 else ())
+        changes = [*CHANGES, *(() if is_careful else REMOVALS)]
+        changes += CHANGES_OF_REPLICAS if player.script.replicas > 1 else ()
         past = [dice.pick((ROLL, ROLL, dice.pick(changes))) for _ in range(dice.pick((0, 1, 1, 2)))]
         self._make_changes(awake, [("produce",), *past])
         for name in sleepers:
-            if dice.flip(0.9):
-                self._run_at_once("refresh", name)
-            if dice.flip(0.5):
-                self._run_at_once("produce", name)
-            self._begin_last_act(name)
+            self._fall_asleep(name, is_careful=is_careful)
         # A change often comes twice or more, as a rule may cope with just one that it has missed.
         kinds = [dice.pick(changes) for _ in range(dice.pick((1, 2, 2, 3)))]
         self._make_changes(awake, [it for it in kinds for _ in range(dice.pick((1, 1, 2, 3)))])
-        if dice.flip(0.3):  # after a long sleep, all that was sealed has expired
-            self._begin_act("F expires what is more than 0 records at once", awake)
         self._deliver_all_messages()
+        if dice.flip(0.45):
+            self._drop_old_segments(awake)
         for name in sleepers:
-            if dice.flip(0.85):
-                self._run_at_once(dice.pick(FIRST_ACTS), name)
-            self._read_in_turns(awake, name)
-            self._run_at_once(dice.pick(("produce", "produce_and_wait")), name)
-            self._play_acts(dice.pick((0, 1, 2)), name)
+            self._wake(name, awake, is_careful=is_careful)
 
     def _make_changes(self, name: str, changes: Iterable[Sequence[str]]) -> None:
         """Let a frontend catch up, and then run the acts of each change without faults."""
-        if self._player.is_behind(name):
-            self._run_at_once("refresh", name)
+        self._catch_up(name)
         for each in chain.from_iterable(changes):
             self._run_at_once(each, name)
 
-    def _begin_last_act(self, name: str) -> None:
-        """Begin an act before a sleep. Its messages often meet a fault, or wait for the end."""
+    def _drop_old_segments(self, name: str) -> None:
+        """Remove all segments but the last of each range, as retention does in a long sleep."""
+        self._catch_up(name)
+        now = self._player.situation()
+        for one, following in pairwise(sorted(now.listed.segments)):
+            if one.range_id == following.range_id and one in dict(now.sealed):
+                self._begin_act(f"F drops {segment_name(one)} at once", name)
+
+    def _fall_asleep(self, name: str, *, is_careful: bool) -> None:
+        """Give a frontend state. Its last act often meets a fault, or ends only after the sleep."""
         dice, usual = self._dice, self._mix
+        if is_careful or dice.flip(0.7):
+            self._run_at_once("refresh", name)
+        if dice.flip(0.6):
+            self._run_at_once("produce", name)
         self._mix = usual._replace(
             troubled=frozenset(kinds_of_acts()),
             faults=frozenset(UNRELIABLE),
@@ -331,6 +340,25 @@ class Drawer:
         self._begin_act(self._line_of(ACTS[dice.pick(LAST_ACTS)], is_valid=True), name)
         self._deliver_due_messages()
         self._mix = usual
+
+    def _wake(self, name: str, awake: str, *, is_careful: bool) -> None:
+        """Let a frontend go on after a sleep, mostly with a timer that uses its state."""
+        dice, front = self._dice, self._player.frontend(name)
+        timers = ["refresh", "refresh", "refresh", "refresh_view", "recover"]
+        timers += ["send_fences"] * 4 if front.rolling else ()
+        timers += ["refresh_view"] * 10 if front.unrecovered else ()  # a refresh would recover too
+        if is_careful or dice.flip(0.7):
+            self._run_at_once(dice.pick(timers), name)
+        self._read_in_turns(awake, name)
+        if is_careful:
+            self._catch_up(name)
+        self._run_at_once(dice.pick(("produce", "produce_and_wait")), name)
+        self._play_acts(dice.pick((0, 0, 1, 2)), name)
+
+    def _catch_up(self, name: str) -> None:
+        """Let a frontend refresh, if it has missed a change."""
+        if self._player.is_behind(name):
+            self._run_at_once("refresh", name)
 
     # Acts
 

@@ -19,6 +19,7 @@ from malachi_model.checker.model.cluster.stepping import configuration_of, initi
 from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
+from malachi_model.reference.frontend import Frontend
 
 if TYPE_CHECKING:
     from malachi_model.spec.answers import Answer
@@ -74,6 +75,11 @@ class Player(Cluster):
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, callers = not self.messages, self.callers
         return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
+
+    def frontend(self, name: str) -> Frontend:
+        """Return the present state of a frontend."""
+        front: Frontend = self.parts[self.setup.frontends.index(name)]
+        return front
 
     def is_behind(self, name: str) -> bool:
         """Return whether others have changed segments or ranges since a frontend's last refresh."""
