@@ -126,10 +126,14 @@ def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool
 
 
 def _retained_records(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, ...]:
-    """Return a segment's records, unless they have expired and only stopped brokers have them."""
+    """Return a segment's records, unless they have expired and each copy is excused.
+
+    A copy is excused while its broker is down, or the order to delete it is under way.
+    """
     segment, copies = segment_entry(cluster.control, segment_id), cluster.copies(segment_id)
     is_listed = segment is not None and segment.length != 0
-    if is_listed or any(log.records and cluster.is_up(each) for each, log in copies.items()):
+    holders = (each for each, log in copies.items() if log.records and cluster.is_up(each))
+    if is_listed or any((segment_id, each) not in cluster.callers.removals for each in holders):
         return cluster.records_of(segment_id, cluster.control)
     return ()
 
@@ -156,11 +160,16 @@ def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
     )
     if rules.may_remove_copies(is_listed):
         for broker in sorted(copies):
+            removals = sorted((*cluster.callers.removals, (segment_id, broker)))
+            cluster.set_callers(removals=tuple(removals))
             cluster.order(removal_arrives, segment_id, broker)
 
 
 @arrival
 def removal_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker) -> None:
     """Let a broker delete its copy of an expired segment, unless the order to do so is lost."""
+    removals = [*cluster.callers.removals]
+    removals.remove((segment_id, broker))
+    cluster.set_callers(removals=tuple(removals))
     if cluster.is_delivered(broker, f"delete {segment_name(segment_id)}"):
         cluster.remove(segment_id, (broker,))

@@ -194,6 +194,8 @@ class Callers:
     """[REP-22] The versions of the topics' names, which the control plane keeps."""
     unswept: frozenset[tuple[str, SegmentId]] = frozenset()
     """[ROL-13] By frontend, the heads left to its next sweep, as it owed an earlier roll."""
+    removals: tuple[tuple[SegmentId, Broker], ...] = ()
+    """The orders under way to delete a copy of an expired segment, sorted."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -265,7 +265,7 @@ class Drawer:
                 self._catch_up(acting)
             self._begin_act(line, acting)
             self._deliver_due_messages()
-            if self._theme is Theme.LAGGING_FOLLOWERS and dice.flip(0.1):
+            if self._theme is Theme.LAGGING_FOLLOWERS and dice.flip(0.2):
                 for each in dice.pick(CHANGES_OF_REPLICAS):
                     self._begin_act(self._line_of(ACTS[each], is_valid=True), acting)
                     self._deliver_due_messages()

@@ -11,6 +11,7 @@ from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered, with_drawn_arguments
+from malachi_model.checker.model.sampling.campaign import Protocol
 from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.naming import name_of_run, parse_run, settings_named
@@ -191,3 +192,34 @@ def test_a_hard_policy_whose_binding_got_no_answer_may_refuse_the_audit_s_writes
     line = f"f1 binds t to zones at once, but bind_topic_policy {fault}"
 
     assert not broken_at_the_end(line, brokers=2, replicas=2, racks="a b")
+
+
+def test_an_expired_copy_may_stay_only_while_the_order_to_delete_it_is_under_way():
+    lines = ("f1 produces a0 at once", "f1 rolls at once", "things settle at once")
+    lines += ("f1 expires what is more than 0 records",)
+    finding = parse_step("5: f1 finds what is more than 0 records at once")
+    player = played(*lines)
+    player.play(parse_step("4: goes on"))
+    player.play(finding)
+    assert player.disks
+    assert not player.broken
+
+    player.play(parse_step("4: goes on, but the order misses b1"))
+    player.finish()
+
+    assert player.broken == {"no_record_outlives_its_retention"}
+
+
+def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
+    lines = ("f1 produces a0 c0 at once", "things settle at once")
+    lines += ("f1 replaces b1 by b4 in r0.s0 at once", "f2 replaces b3 by b1 in r0.s0 at once")
+    lines += ("b2 stops", "b1 stops", "f1 heals at once")
+    cluster = {"brokers": 4, "replicas": 3, "roll_at": 2}
+    player = played(*lines, **cluster)
+
+    assert player.broken == {"records_are_kept_where_the_operator_asked"}
+    assert (
+        Protocol(frozenset()).tolerance.hole_of(*player.broken, player.history.holes)
+        == "stale-replay"
+    )
+    assert not played(*lines, rules=rules_with(frozenset({"no-replay"})), **cluster).broken
