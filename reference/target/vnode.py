@@ -123,7 +123,8 @@ def serve(vnode: Vnode, sender: Address, message: Routed, now: int) -> Stepped:
     entry, reply = _decide(vnode, before, message, now)
     if entry != before:
         vnode = replace(vnode, entries=vnode.entries.set(subject, entry))
-    return vnode, (() if reply is None else (Send(sender, reply),))
+    checks = check_primary(before.topic, message) if isinstance(message, RecordSeal) else ()
+    return vnode, (() if reply is None else (Send(sender, reply),)) + checks
 
 
 def _decide(vnode: Vnode, entry: Entry, message: Routed, now: int) -> Answered:  # noqa: PLR0911 - one case for each message
@@ -226,6 +227,16 @@ def list_topics(vnode: Vnode, coordinator: Address, ring: Ring) -> Sends:
     if not vnode.ring <= ring:
         sends.append(Send(coordinator, Moved(None, vnode.ring)))
     return tuple(sends)
+
+
+def check_primary(topic: Topic, message: RecordSeal) -> Sends:
+    """[TGT-24] Ask the primary of a head that is sealed without a record for its disk."""
+    head = topic.segment(message.segment_id)
+    if head is None or head.seal is not None or message.end != head.start:
+        return ()
+    # If that disk is lost, and the other brokers are suspected, the next head gets it again. Until
+    # this vnode's next tick, a produce would open and close one empty segment after the other.
+    return (Send(head.primary.broker, CheckDisk(head.primary)),)
 
 
 def note_disk(vnode: Vnode, message: Formatted) -> Vnode:

@@ -223,6 +223,14 @@ def test_a_vnode_replaces_only_the_disk_that_it_knows():
     assert third in answer(node, open_segment()).topic.logs[ROOT].head.replicas
 
 
+def test_the_seal_of_an_empty_head_makes_a_vnode_check_its_primary_once():
+    """[TGT-24]"""
+    node, empty = listing(topic(HEAD)), RecordSeal(None, S0, HEAD.start, 0)
+
+    assert node.gets(empty, "c1") == [Send("b1", CheckDisk(B1))]
+    assert node.ignores(empty, "c1")
+
+
 def test_the_first_seal_counts():
     """[TGT-25]"""
     node = listing(topic(HEAD))
