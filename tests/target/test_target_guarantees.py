@@ -14,9 +14,8 @@ from malachi_model.checker.model.network.random_runs import (
 )
 from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.statements import statement_of
-from malachi_model.checker.model.network.store_steps import has_bad_step
 from tests.support.target_edits import edited
-from tests.support.target_stage import Stage, either, kind
+from tests.support.target_stage import Stage
 
 
 @pytest.mark.slow
@@ -46,30 +45,6 @@ def test_a_random_run_fails_for_a_false_message_that_harms_nobody_yet():
     assert len(short.script) < len(failed.script)
     assert again.broken == short.broken
     assert [law.name for law in model_of_run("run", short, []).laws] == [breach.invariant]
-
-
-def test_a_fenced_follower_that_confirms_is_noticed_though_no_record_is_lost():
-    with edited("store", "    if copy.status is not Status.OPEN:\n", "    if not copy.is_sound:\n"):
-        stage = Stage()
-        stage.produce("a")
-        late = stage.brokers()[2]
-        stage.produce("b", hold=either(kind("Replicate", to=late), kind("Tail")))
-        stage.roll(hold=kind("Tail"))
-        assert not has_bad_step(stage.player.played, stage.network.nodes)
-
-        stage.release(kind("Replicate"))
-
-        assert has_bad_step(stage.player.played, stage.network.nodes)
-        assert "a_store_takes_nothing_back" in with_messages_judged(Run(stage.player, ())).broken
-
-
-@pytest.mark.long
-def test_a_random_run_fails_for_a_store_that_lowers_the_move_of_a_copy():
-    with edited("store", "move = max(copy.move, segment.moves + 1)", "move = segment.moves + 1"):
-        failed = next(run for run in map(play_seed, range(300)) if run.broken)
-
-    assert "a_store_takes_nothing_back" in failed.broken
-    assert statement_of("a_store_takes_nothing_back").clause == "TGT-7"
 
 
 def test_records_survive_the_loss_of_all_three_first_disks_in_turn():

@@ -178,7 +178,7 @@ def play_random(seed: int, programs: Programs) -> Trial:
     focus = dice.choice(FOCUSES)
     layout = draw_layout(dice, focus)
     trial = Trial(programs, layout, kills=False)
-    drawer = Drawer(dice, Player(layout, trial.roles), draw_mix(dice, focus))
+    drawer = Drawer(dice, Player(layout, trial.roles), draw_mix(dice, focus, layout))
     with trial.judging(drawer.player, lambda: drawer.script):
         trial.cast.form()
         drawer.play()

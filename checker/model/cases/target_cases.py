@@ -127,7 +127,9 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return f"{request.client} is a node: give the client another name"
         case actions.Ask(request) if not NAME.fullmatch(request.client):
             return f"name the client {request.client!r} with letters, digits, _ and - only"
-        case actions.Ask(request) if request < player.next_request(request.client):
+        case actions.Ask(request) if request < player.next_request(request.client) and (
+            request.number < 0 or player.has_asked(request.client)
+        ):
             following = player.next_request(request.client).number
             return f"{request_name(request)} is too low: this client's next number is {following}"
         case _ if network.is_possible(step):

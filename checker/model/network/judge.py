@@ -11,7 +11,7 @@ from malachi_model.checker.model.network.message_judge import (
     RunHistory,
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.store_steps import a_store_takes_nothing_back
+from malachi_model.checker.model.network.step_judge import breach_in
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import (
     Breach,
@@ -64,7 +64,7 @@ class Judge:
         self.truth = Truth(settings, self.stores, self.listings, self.written, self.calls)
         self.truth.joined = settings.first_ring
         self.history = RunHistory(network, self.truth) if judges_messages else None
-        """What the guarantees of messages are about. None if they are not judged."""
+        """What the guarantees of messages are about. None if neither they nor steps are judged."""
 
     def observe(self, played: Played) -> list[Breach]:
         """Take note of the step that the network has just taken, and return its breaches."""
@@ -73,7 +73,9 @@ class Judge:
             self.calls[action.request] = self.truth.begin(action.request, action.operation)
         if played.node is None:
             return []
-        breaches = list(self._node_changed(played, played.node))
+        breaches: list[Breach] = []
+        if self.network.nodes[played.node] is not played.before or played.message is None:
+            breaches += self._node_changed(played, played.node)
         # An answer is judged when it leaves: a client could get it at once.
         for _, message in played.sent:
             if isinstance(message, Response):
@@ -83,9 +85,8 @@ class Judge:
             harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
             name = each_message_keeps_its_guarantee.__name__
             breaches += [Breach(name, harm) for harm in harms if harm is not None][:1]
-            after = self.network.nodes[played.node]
-            if isinstance(after, Store) and (harm := a_store_takes_nothing_back(played, after)):
-                breaches.append(Breach(a_store_takes_nothing_back.__name__, harm))
+            if not breaches and (breach := breach_in(played)) is not None:
+                breaches.append(breach)
         return breaches
 
     def _node_changed(self, played: Played, name: Address) -> Iterable[Breach]:
@@ -105,7 +106,7 @@ class Judge:
 
     def _copies_changed(self, before: Store, after: Store) -> Iterator[Breach]:
         old, new = before.copies, after.copies
-        changed = [key for key, copy in new.items() if old.get(key) is not copy]
+        changed = [key for key, it in new.items() if (was := old.get(key)) is not it and was != it]
         if len(old) + len(changed) > len(new):
             changed += [key for key in old if key not in new]
         for segment_id in sorted(changed):

@@ -4,8 +4,10 @@ A run that has a little of everything seldom brings two rare things together. So
 one part of the protocol, and hold back a few kinds of messages of that part.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
+from typing import TypeVar
 
 from malachi_model.checker.model.network.nodes import Layout, OldTopic
 from malachi_model.checker.model.network.workload import KINDS
@@ -15,6 +17,7 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, PolicyName, TopicName, VnodeId
 
 _CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
+Option = TypeVar("Option")
 NAMES = (TopicName("t"), TopicName("u"))
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""
@@ -37,6 +40,10 @@ class Focus:
     vnodes: tuple[int, ...] = (1,)
     timeouts: tuple[int, ...] = (1, 2, 3, 5, 8)
     produce_weight: int = 8
+    opening: tuple[str, ...] = ()
+    """The kinds of requests with which half of its runs begin, before any fault."""
+    spreading: float = 0.5
+    """The share of the policies that spread copies over racks."""
 
 
 CLOSING = Focus(
@@ -56,6 +63,7 @@ READING = Focus(
     asking=0.14,
     coordinating=0.3,
     produce_weight=5,
+    opening=("produce", "reshape", "produce", "produce"),
 )
 HEALING = Focus(
     kinds=("roll",),
@@ -64,6 +72,8 @@ HEALING = Focus(
     asking=0.01,
     coordinating=0.9,
     spares=(0, 1, 1, 1, 2),
+    opening=("produce", "roll"),
+    spreading=0.75,
 )
 OPERATING = Focus(
     kinds=("topic", "commit", "bind", "vnode", "reshape"),
@@ -74,9 +84,10 @@ OPERATING = Focus(
     ),
     asking=0.16,
     coordinating=0.15,
-    vnodes=(1, 2, 3, 3),
-    timeouts=(1, 1, 1, 2, 4),
-    produce_weight=3,
+    vnodes=(1, 2, 3, 4),
+    timeouts=(1, 1, 2, 4, 8),
+    produce_weight=4,
+    opening=("commit", "topic"),
 )
 EVERYTHING = Focus(
     kinds=(),
@@ -110,12 +121,17 @@ class Dice(Random):
         """Return True with this probability."""
         return self.random() < probability
 
+    def one_of(self, options: Sequence[Option]) -> Option:
+        """Return one of some options, as `choice` does, but faster."""
+        return options[int(self.random() * len(options))]
+
 
 def draw_layout(dice: Dice, focus: Focus) -> Layout:
     """Draw the nodes and the settings of a cluster."""
     replicas = dice.choice((1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5))
     brokers = [Broker(f"b{n + 1}") for n in range(replicas + dice.choice(focus.spares))]
     racks = dice.choice(("ab", "abc", "aab", "abcde"))
+    domains = min(replicas, len(set(racks[: len(brokers)])))
     vnodes = [VnodeId(f"v{n + 1}") for n in range(dice.choice(focus.vnodes))]
     settings = Settings(
         first_disks=tuple(Disk(broker, 0) for broker in brokers),
@@ -125,11 +141,11 @@ def draw_layout(dice: Dice, focus: Focus) -> Layout:
         ),
         tokens=Map(zip(vnodes, dice.sample(range(1 << 32), len(vnodes)), strict=True)),
         first_ring=frozenset(vnodes[: dice.choice((1, 1, 1, 2))]),
-        policies=Map((PolicyName(name), _draw_policy(dice, replicas)) for name in ("x", "y")),
-        default_policy=_draw_policy(dice, replicas) if dice.chance(0.5) else Policy(),
+        policies=Map((PolicyName(name), _draw_policy(dice, focus, domains)) for name in ("x", "y")),
+        default_policy=_draw_policy(dice, focus, domains) if dice.chance(0.6) else Policy(),
         # A record takes about 40 bytes.
         segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
-        segment_max_age_ms=dice.randint(10, 200) if dice.chance(0.2) else None,
+        segment_max_age_ms=_draw_age(dice) if dice.chance(0.2) else None,
         patience=dice.randint(1, 3),
         timeout=dice.choice(focus.timeouts),
     )
@@ -146,17 +162,24 @@ def draw_layout(dice: Dice, focus: Focus) -> Layout:
         settings,
         frontends=("f1", "f2", "f3")[: dice.choice((1, 2, 2, 2, 3))],
         coordinators=("c1", "c2")[: dice.choice((1, 2))],
-        topics=(first,),
+        topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(0.25) else (first,),
     )
 
 
-def _draw_policy(dice: Dice, replicas: int) -> Policy:
-    is_spread = dice.chance(0.5)
+def _draw_age(dice: Dice) -> int:
+    """Draw a limit of age. Time mostly passes in tens, so an age often meets it exactly."""
+    return 10 * dice.randint(0, 15)
+
+
+def _draw_policy(dice: Dice, focus: Focus, domains: int) -> Policy:
+    """Draw a policy. A hard one mostly asks for all the domains that a segment can span."""
+    is_spread = dice.chance(focus.spreading)
     retention = RetentionPolicy(
-        max_age_ms=Millis(dice.randint(0, 150)) if dice.chance(0.3) else None,
+        max_age_ms=Millis(_draw_age(dice)) if dice.chance(0.3) else None,
         max_bytes=ByteSize(dice.choice((0, dice.randint(30, 300)))) if dice.chance(0.3) else None,
     )
-    min_domains = dice.randint(1, min(replicas, 3)) if is_spread and dice.chance(0.5) else None
+    is_hard = is_spread and dice.chance(0.5)
+    min_domains = max(1, domains + dice.choice((-1, -1, 0, 0, 0, 0, 0, 1))) if is_hard else None
     return Policy("rack" if is_spread else None, min_domains, retention)
 
 
@@ -174,16 +197,18 @@ class Mix:
     delay: float
     repetition: float
     ticking: float
+    lingering: float
+    """The share of the requests whose messages are often late and repeated."""
     is_reckless: bool
     """Whether it may lose more disks than the protocol survives."""
 
 
-def draw_mix(dice: Dice, focus: Focus) -> Mix:
+def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
     """Draw the kinds of requests and faults of a run, and how unreliable its network is."""
     others = 0.45 if focus is EVERYTHING else 0.08
     return Mix(
         focus=focus,
-        names=NAMES[: dice.choice((1, 1, 2))],
+        names=NAMES if len(layout.topics) > 1 or dice.chance(0.2) else NAMES[:1],
         kinds=tuple(each for each in KINDS if dice.chance(0.8 if each in focus.kinds else others)),
         faults=tuple(
             each for each in FAULTS if dice.chance(0.6 if each in focus.faults else others)
@@ -193,5 +218,6 @@ def draw_mix(dice: Dice, focus: Focus) -> Mix:
         delay=dice.choice((0.0, 0.03, 0.15)),
         repetition=dice.choice((0.0, 0.02, 0.1)),
         ticking=dice.choice((0.01, 0.03, 0.06)),
+        lingering=dice.choice((0.0, 0.2, 0.4)),
         is_reckless=dice.chance(0.06),
     )

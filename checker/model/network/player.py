@@ -50,6 +50,10 @@ class Player:
         """Return the id that a client's next request gets."""
         return RequestId(client, self._numbers[client] + 1)
 
+    def has_asked(self, client: Address) -> bool:
+        """Whether a client has made a request. Its first may have any number from 0 on."""
+        return client in self._numbers
+
     def ask(self, client: Address, frontend: Address, operation: Operation) -> RequestId:
         """Let a client send its next request."""
         request = self.next_request(client)

@@ -1,6 +1,7 @@
 """Recognises the rare races in a run, so that a report can say how often each was reached."""
 
 from collections.abc import Iterator, Mapping
+from typing import get_args
 
 from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk
 from malachi_model.checker.model.network.nodes import Node
@@ -9,8 +10,11 @@ from malachi_model.checker.model.network.truth import Truth
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.messages import (
     Append,
+    CheckDisk,
     Fence,
     Handover,
+    ListCopies,
+    ListTopics,
     Locate,
     Message,
     Moved,
@@ -21,6 +25,8 @@ from malachi_model.reference.target.messages import (
     Replicate,
     Status,
     Tail,
+    ToCoordinator,
+    ToFrontend,
 )
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Disk, Topic
@@ -46,6 +52,9 @@ RACES: Mapping[str, str] = {
     "early-request": "a request reaches a new vnode before the handover",
     "repeated-handover": "a handover arrives again",
 }
+LOSSES = (LoseDisk, DamageCopy)
+UNEVENTFUL = frozenset({*get_args(ToFrontend | ToCoordinator), ListCopies, ListTopics, CheckDisk})
+"""The arrival of these messages shows no race. Most steps of a run are such arrivals."""
 
 
 class Races:
@@ -61,7 +70,9 @@ class Races:
     def observe(self, played: Played) -> None:
         """Take note of the step that the network has just taken."""
         before, message = played.before, played.message
-        if isinstance(played.action, LoseDisk | DamageCopy):
+        if type(message) in UNEVENTFUL:
+            return
+        if isinstance(played.action, LOSSES):
             self.reached.update(self._of_loss(played))
         elif isinstance(before, Coordinator):
             if not isinstance(played.action, Deliver) and self._do_failovers_overlap():

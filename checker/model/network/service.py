@@ -1,13 +1,13 @@
 """The phase after the last fault, in which service is due.
 
 In a round, every timer fires, and then all messages arrive, in any order. Suspicion and clocks are
-right. Stopped nodes stay stopped.
+right. Stopped nodes stay stopped. A phase may also cut off a primary that nobody suspects.
 """
 
 from dataclasses import dataclass
 from random import Random
 
-from malachi_model.checker.model.network.actions import Deliver, Elapse, Fire, SetClock
+from malachi_model.checker.model.network.actions import Deliver, Drop, Elapse, Fire, SetClock
 from malachi_model.checker.model.network.judge import breaches_of
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service_invariants import (
@@ -21,8 +21,16 @@ from malachi_model.checker.model.network.service_invariants import (
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.model.network.workload import Workload
 from malachi_model.reference.target.messages import Consume, Operation, Result
-from malachi_model.reference.target.values import RequestId
-from malachi_model.spec.vocabulary import START, ConsumeCursor, Page, RangeId, TopicName
+from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.spec.vocabulary import (
+    START,
+    Broker,
+    ConsumeCursor,
+    Page,
+    Placement,
+    RangeId,
+    TopicName,
+)
 
 _CACHE_IGNORES = ("Random",)  # its draws follow from the seed
 
@@ -33,6 +41,8 @@ BACKLOG_ROUNDS = 20
 MOST_MESSAGES = 20_000
 """A round with more messages is taken for one that never ends."""
 ROUND_MS = 10
+SHARE_OF_STORES = 0.7
+"""How often a primary is cut off from the other stores, and not from the frontend."""
 CLIENTS = ("p1", "p2", "p3")
 WRITER, READER = "writer", "reader"
 
@@ -49,6 +59,8 @@ class Serve:
     """In how many rounds clients make requests at the same time."""
     keeps_writing: bool = False
     """Whether a producer writes in each later round too."""
+    cuts_off_a_primary: bool = False
+    """Whether a frontend then has to get past a primary that runs, and whose links stay cut."""
 
 
 class Service:
@@ -66,6 +78,8 @@ class Service:
         self.dead = frozenset(layout.brokers) & stopped
         self.frontends = [each for each in layout.frontends if each not in stopped]
         self.is_due = False
+        self._cut: set[tuple[Address, Address]] = set()
+        """The links that lose every message, each as its sender and its receiver."""
 
     def play(self) -> bool:
         """Play the phase, and return whether service was due. Raises BreachError at a breach."""
@@ -80,14 +94,19 @@ class Service:
             for _ in range(self.plan.busy_rounds):
                 self._round(CLIENTS * 2 if is_faultless else CLIENTS)
             self._work_off_backlog()
+            if self.plan.cuts_off_a_primary and not is_faultless:
+                self._get_past_a_primary()
         if self.frontends:
             self._read_everything()
         if is_faultless:
-            for name in sorted(self.truth.listings):
-                for segment in self.truth.segments_ever(name):
-                    checks = [no_segment_is_closed_without_a_cause]
-                    self._demand(list(breaches_of(checks, self.truth, segment)))
+            self._demand_causes_of_seals()
         return self.is_due
+
+    def _demand_causes_of_seals(self) -> None:
+        checks = [no_segment_is_closed_without_a_cause]
+        for name in sorted(self.truth.listings):
+            for segment in self.truth.segments_ever(name):
+                self._demand(list(breaches_of(checks, self.truth, segment)))
 
     def _is_control_plane_up(self) -> bool:
         layout, stopped = self.network.layout, self.network.stopped
@@ -105,7 +124,7 @@ class Service:
         player.do(Elapse(ROUND_MS))
         for node in network.nodes:
             # A store's timer does nothing.
-            if node not in network.stopped and node not in network.layout.brokers:
+            if node not in network.stopped and node not in self.live:
                 player.do(Fire(node, self.dead))
         asked: list[RequestId] = []
         for client in clients:
@@ -128,7 +147,9 @@ class Service:
         for _ in range(MOST_MESSAGES if count is None else count):
             if not in_flight:
                 return
-            self.player.do(Deliver(dice.choice(list(in_flight))))
+            chosen = [*in_flight][int(dice.random() * len(in_flight))]
+            is_lost = self._cut and (chosen.sender, chosen.to) in self._cut
+            self.player.do(Drop(chosen) if is_lost else Deliver(chosen))
         if count is None:
             harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
             self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
@@ -158,6 +179,43 @@ class Service:
                 return
             self._round(self._writes())
         self._demand(list(breaches_of(BACKLOG_INVARIANTS, truth, backlog)))
+
+    def _get_past_a_primary(self) -> None:
+        """Cut links of a head's primary, and demand that a frontend serves requests all the same.
+
+        No failure detector sees such a fault, so only the frontend's own timer fires.
+        """
+        player, dice, settings = self.player, self.dice, self.truth.settings
+        if settings.timeout <= settings.patience:
+            return  # A request ends before its frontend gives a head up.
+        frontend = dice.choice(self.frontends)
+        produce = self.workload.produce(player.next_request(WRITER), self.plan.names[0])
+        placed = self._ask_patiently(frontend, produce, self.live)
+        head = self.truth.log(placed.range_id).head if isinstance(placed, Placement) else None
+        if head is None or not is_service_due(self.truth, self.live - {head.primary.broker}):
+            return
+        primary = head.primary.broker
+        others = sorted(self.live - {primary}) if dice.random() < SHARE_OF_STORES else [frontend]
+        outward, inward = {(primary, it) for it in others}, {(it, primary) for it in others}
+        self._cut = dice.choice((outward, inward, outward | inward))
+        consume = Consume(head.id.range_id, START, 1000)
+        for operation in dice.sample((produce, consume), 2):
+            self._ask_patiently(frontend, operation, self.live - {primary})
+        self._cut = set()
+
+    def _ask_patiently(
+        self, frontend: Address, operation: Operation, live: frozenset[Broker]
+    ) -> Result | None:
+        """Demand that a request succeeds after at most `patience` ticks of its frontend."""
+        request = self.player.ask(WRITER, frontend, operation)
+        self._deliver()
+        for _ in range(self.truth.settings.patience):
+            if self._result(request) is None:
+                self.player.do(Fire(frontend, self.dead))
+                self._deliver()
+        answered = Answered(self.truth.calls[request], live)
+        self._demand(list(breaches_of([every_valid_request_succeeds], self.truth, answered)))
+        return self._result(request)
 
     def _read_everything(self) -> None:
         """Let a new consumer read each range that has no successor, until it has caught up."""

@@ -7,10 +7,16 @@ from typing import NamedTuple
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.store_steps import a_store_takes_nothing_back
+from malachi_model.checker.model.network.step_judge import STEP_INVARIANTS
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
+}
+"""Those of safety and of service, which are the promises of the protocol."""
+ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    **INVARIANTS,
+    each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
+    **{each.__name__: each for each in STEP_INVARIANTS},
 }
 CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)")
 
@@ -31,8 +37,7 @@ def statement_in(function: Callable[..., object]) -> Statement:
 
 def invariant_named(name: str) -> Callable[..., str | None]:
     """Return any invariant that a run can break, also those that no search checks."""
-    of_steps = (each_message_keeps_its_guarantee, a_store_takes_nothing_back)
-    return {**INVARIANTS, **{each.__name__: each for each in of_steps}}[name]
+    return ALL_INVARIANTS[name]
 
 
 def statement_of(invariant: str) -> Statement:

@@ -1,6 +1,5 @@
 """A running cluster: its nodes, the messages in flight, and the clocks. It knows no rule."""
 
-from collections import Counter
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.actions import (
@@ -28,8 +27,9 @@ from malachi_model.checker.model.network.nodes import (
     with_blank_disk,
     with_erased_copy,
 )
+from malachi_model.checker.model.network.steps import Step
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
-from malachi_model.reference.target.messages import Message, Request
+from malachi_model.reference.target.messages import Message, Request, Send, Sends
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker
@@ -46,6 +46,8 @@ class Played(NamedTuple):
     before: Node | None = None
     """That node's state before the action."""
     sent: tuple[Envelope, ...] = ()
+    step: Step[Node, Event] | None = None
+    """The step of its role, if it took one. That begins with what a fault has left of the node."""
 
 
 class Network:
@@ -60,7 +62,7 @@ class Network:
         """In the order in which they were sent."""
         self.now = 0
         self.skews: dict[Address, int] = {}
-        self._sent: Counter[tuple[Address, Address, str]] = Counter()
+        self._sent: dict[tuple[Address, Address, str], int] = {}
         self._last_disk_id = max(disk.id for disk in layout.settings.first_disks)
 
     def clock_of(self, node: Address) -> int:
@@ -94,14 +96,14 @@ class Network:
 
     def do(self, action: Action) -> Played:  # noqa: C901, PLR0911 - one case for each action
         """Carry out an action that is possible."""
+        if isinstance(action, Deliver):
+            return self._deliver(action)
         match action:
-            case Deliver():
-                return self._deliver(action)
             case Fire(node, suspects):
                 return self._step(action, node, Tick(self.clock_of(node), suspects))
             case Ask(request, frontend, operation):
-                sent = self._send(request.client, frontend, Request(request, operation))
-                return Played(action, sent=(sent,))
+                sends = (Send(frontend, Request(request, operation)),)
+                return Played(action, sent=self._send(request.client, sends))
             case Drop():
                 return Played(action, self.in_flight.pop(action.id))
             case Stop(node):
@@ -124,7 +126,7 @@ class Network:
                 return Played(action)
 
     def _deliver(self, action: Deliver) -> Played:
-        sender, to = action.id.sender, action.id.to
+        sender, to, _, _ = action.id
         message = self.in_flight[action.id] if action.is_repeated else self.in_flight.pop(action.id)
         if to not in self.nodes or to in self.stopped:
             return Played(action, message)
@@ -140,15 +142,20 @@ class Network:
     ) -> Played:
         """Let a node take a step: from its state, or from what a fault has `left` of it."""
         before = self.nodes[node]
-        self.nodes[node], sends = self.roles.step_at(node, before if left is None else left, event)
-        sent = tuple([self._send(node, to, message) for to, message in sends])
-        return Played(
-            action, event.message if type(event) is Delivery else None, node, before, sent
-        )
+        given = before if left is None else left
+        after, sends = self.roles.step_at(node, given, event)
+        self.nodes[node] = after
+        sent = () if sends == () else self._send(node, sends)
+        arrived = event.message if type(event) is Delivery else None
+        return Played(action, arrived, node, before, sent, Step(given, event, after, sends))
 
-    def _send(self, sender: Address, to: Address, message: Message) -> Envelope:
-        link = (sender, to, type(message).__name__)
-        self._sent[link] += 1
-        message_id = MessageId(*link, self._sent[link])
-        self.in_flight[message_id] = message
-        return Envelope(message_id, message)
+    def _send(self, sender: Address, sends: Sends) -> tuple[Envelope, ...]:
+        envelopes, counts = [], self._sent
+        for to, message in sends:
+            link = (sender, to, type(message).__name__)
+            counts[link] = number = counts.get(link, 0) + 1
+            # This is the hottest loop of a run, and the constructors take twice as long.
+            message_id = tuple.__new__(MessageId, (*link, number))
+            self.in_flight[message_id] = message
+            envelopes.append(tuple.__new__(Envelope, (message_id, message)))
+        return tuple(envelopes)

@@ -30,6 +30,7 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Cursor,
     Group,
+    Millis,
     Offset,
     Page,
     PolicyName,
@@ -43,7 +44,10 @@ from malachi_model.spec.vocabulary import Sequence as Seq
 if TYPE_CHECKING:
     from random import Random  # the cache of verdicts could not follow it
 
-KEYS = (None, b"a", b"b", b"c", b"d", b"e")
+KEYS = (None, b"", b"a", b"c", b"l", b"o")
+"""They spread over the small keyspaces of a run, so that both halves of a split get records."""
+EXTRAS = (((b"h", b"v"),), Millis(7))
+"""The headers and the timestamp that some batches have."""
 GROUPS = (Group("g"), Group("h"))
 KINDS: Mapping[str, int] = {
     "consume": 5,
@@ -82,15 +86,16 @@ class Workload:
         last = self.truth.calls.get(RequestId(request.client, request.number - 1))
         if last is not None and isinstance(last.result, Unavailable) and self._chance(0.5):
             return last.operation  # the client tries again
-        name = self.names[0] if self._chance(0.7) else dice.choice(self.names)
+        name = self.names[0] if self._chance(0.5) else dice.choice(self.names)
         topic = self.truth.topic(name)
         if not topic.exists and self._chance(0.6):
             return CreateTopic(name, dice.randint(1, 3))
         if topic.range_for(None) is None and self._chance(0.3):
             return DeleteTopic(name)  # a sealed topic would leave the rest of the run idle
-        return self._of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
+        return self.of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
 
-    def _of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: PLR0911 - one case for each kind
+    def of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: PLR0911 - one case for each kind
+        """Draw an operation of one of the `KINDS`, or a produce."""
         dice = self.dice
         match kind:
             case "produce":
@@ -124,7 +129,8 @@ class Workload:
         """Draw a batch. Its values say which request sent them first."""
         key, count = self.dice.choice(KEYS), self.dice.choice((1, 1, 2, 3))
         values = (f"{request.client}.{request.number}.{place}" for place in range(count))
-        return Produce(name, tuple(Record(key, value.encode()) for value in values))
+        extras = EXTRAS if self._chance(0.1) else ((), Millis(0))
+        return Produce(name, tuple(Record(key, value.encode(), *extras) for value in values))
 
     def read_of_the_end(self) -> Consume:
         """Draw a consume that has to get the last acknowledged record of a range."""
