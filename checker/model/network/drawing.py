@@ -74,15 +74,15 @@ class Drawer:
     def play(self) -> None:
         """Play the run. Raises BreachError at its first breach."""
         dice = self.dice
-        if dice.chance(0.08):
+        if dice.chance(0.06):
             self._serve(busy_rounds=dice.randint(2, 4))
-        elif self.layout.settings.replicas > 2 and dice.chance(0.33):  # noqa: PLR2004 - one may go
+        elif self.layout.settings.replicas > 2 and dice.chance(0.27):  # noqa: PLR2004 - one may go
             # Disks are lost one after the other, with healing in between.
-            for _ in range(dice.choice((2, 2, 2, 2, 2, 3))):
-                self._play_faults(dice.randint(40, 90), loses_disk=True)
+            for _ in range(dice.choice((2, 2, 2, 2, 2, 2, 3))):
+                self._play_faults(dice.randint(35, 80), loses_disk=True)
                 self._serve(busy_rounds=dice.randint(0, 1))
         else:
-            steps = dice.randint(180, 400) if self.mix.focus is HEALING else dice.randint(80, 290)
+            steps = dice.randint(150, 330) if self.mix.focus is HEALING else dice.randint(70, 250)
             if dice.chance(0.5):
                 self._play_opening()
             self._play_faults(steps - len(self.script) // 2, loses_disk=False)
@@ -134,7 +134,7 @@ class Drawer:
         self._restart_all()
         for nodes in (self.layout.coordinators, self.layout.frontends):
             # One node of each role has to be enough.
-            if len(nodes) > 1 and dice.chance(0.85):
+            if len(nodes) > 1 and dice.chance(0.9):
                 self._do(Stop(dice.choice(nodes)))
 
     def _restart_all(self) -> None:

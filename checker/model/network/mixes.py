@@ -87,7 +87,7 @@ OPERATING = Focus(
     vnodes=(1, 2, 3, 4),
     timeouts=(1, 1, 2, 4, 8),
     produce_weight=4,
-    opening=("commit", "topic"),
+    opening=("commit", "produce"),
 )
 EVERYTHING = Focus(
     kinds=(),
