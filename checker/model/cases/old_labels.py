@@ -34,10 +34,15 @@ def in_old_wording(text: str) -> str:
     return text
 
 
+def with_old_records(text: str) -> str:
+    """Return a text of the open search with the older names `b0` and `c0` for `g0` and `h0`."""
+    return re.sub(r"\b[gh](?=\d\b)", lambda letter: {"g": "b", "h": "c"}[letter[0]], text)
+
+
 def accepted_wordings(step: str, label: str) -> set[str]:
     """Return an outcome's `label` and its older wordings, all of which a case may use."""
     released = in_old_wording(label)
-    return {label, released} | {
+    return {label, released, with_old_records(label), with_old_records(released)} | {
         found.expand(other.format(subject=step.partition(" ")[0]))
         for pattern, other in REWORDED
         if (found := re.fullmatch(pattern, released))
@@ -51,4 +56,5 @@ def is_same_value(path: str, expected: str, got: str) -> bool:
     """
     is_missing = path.startswith("disks[") and got == "nothing"
     is_empty = bool(re.fullmatch(r"no record from \d+", expected))
-    return expected in {got, in_old_wording(got)} or (is_missing and is_empty)
+    wordings = {got, in_old_wording(got)}
+    return expected in {*wordings, *map(with_old_records, wordings)} or (is_missing and is_empty)

@@ -35,9 +35,10 @@ from malachi_model.spec.vocabulary import (
 
 Item = TypeVar("Item")
 Lines = Iterator[str]
-LETTERS = ("abcde", "ijklm", "rstuv")
+LETTERS = ("aghde", "ijklm", "rstuv")
 """For each frontend, the letters that name the records it produces in an open search.
 
+`b` and `f` are left out, since a record `b1` or `f1` would look like a broker or a frontend.
 The fixed acts before the search use n to q, and the audit uses w to z.
 """
 

@@ -9,7 +9,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
-from malachi_model.checker.model.cases.old_labels import in_old_wording
+from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.search.explore import Options, search
@@ -107,6 +107,8 @@ class Walk:
     def link(self) -> Link:
         """The link to the current position."""
         values = self.stage.values(self.path[self.at])
+        if self.subject.scope.startswith("open-"):
+            values = {name: with_old_records(text) for name, text in values.items()}
         return replace(
             self.given,
             open="" if self.given.open == self.subject.scope else self.given.open,

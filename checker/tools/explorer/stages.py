@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
-from malachi_model.checker.model.cases.old_labels import in_old_wording
+from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
 from malachi_model.checker.report.messages import ShownStep, replay_step, shortened_label
@@ -88,6 +88,8 @@ def slug(words: str) -> str:
 
 def outcome_id(step: str, label: str) -> str:
     """Return the id by which a link names one outcome of a step."""
+    if step in {"an act begins", "a message arrives", "the audit"}:  # those of the open search
+        label = with_old_records(label)
     return f"{slug(step)}~{checksum(in_old_wording(label))[:4]}"
 
 

@@ -290,3 +290,10 @@ def test_a_case_that_is_run_can_be_kept_in_other_formats_too(
 
     assert run(["replay", str(tmp_path)]) == Exit.OK
     assert "13 agree" in capsys.readouterr().out
+
+
+def test_a_case_of_an_open_search_with_the_older_names_of_records_still_runs() -> None:
+    case = DATA.parent / "old_record_names.toml"
+
+    assert "f1 produces b0" in case.read_text("utf-8")
+    assert run(["run", str(case)]) == Exit.OK
