@@ -98,7 +98,7 @@ def simulate_command(
 ) -> int:
     """Play random runs of whole clusters, or take random walks through SCOPE.
 
-    Without SCOPE, each seed draws a cluster and up to 30 acts of every kind, on all cores. Every
+    Without SCOPE, each seed draws a cluster and dozens of acts of any kind, on all cores. Every
     invariant is checked after each step, and a failure is shrunk. A pass proves nothing: `check`
     searches every state of a scope. To test your own frontend at random, use `cluster`.
 
