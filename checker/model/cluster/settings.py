@@ -14,7 +14,7 @@ from malachi_model.checker.model.cluster.state import (
     rank_of,
 )
 from malachi_model.reference import hashing
-from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
+from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options, RankFun
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, VnodeId
 
 UNRELIABLE = (
@@ -35,7 +35,11 @@ FIRST_KINDS = (
 
 A new kind need not be listed: see `scripts.kinds_of_acts`.
 """
-RANKS = {"first": rank_of, "alternating": alternating_rank, "hashed": hashing.rank_of}
+RANKS: Mapping[str, RankFun] = {
+    "first": rank_of,
+    "alternating": alternating_rank,
+    "hashed": hashing.rank_of,
+}
 """How brokers are ranked for a new segment, for each choice of `leaders`."""
 CHOICES = {
     "callers": ("documented", "today"),
