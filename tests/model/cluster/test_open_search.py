@@ -103,11 +103,11 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
         search(scripted_model("", Script(acts=1, anytime=("produce",), frontends=1), 0, rules))
 
 
-def test_the_default_check_judges_harm_from_six_starts_in_both_protocols():
-    repaired = {parse_name(each).world for each in OPEN if parse_name(each).repairs}
+def test_the_default_check_judges_harm_from_six_starts_and_the_deep_one_with_repairs_too():
+    documented = [each for each in OPEN if not parse_name(each).repairs]
 
-    assert len(repaired) >= 6
-    assert repaired == {each for each in OPEN if not parse_name(each).repairs}
+    assert len(documented) >= 6
+    assert all(scope_named(f"{each}-repaired").is_searched_at(Level.DEEP) for each in documented)
     for name in OPEN:
         script = settings_named(name).script
         assert (script.acts, settings_named(name).faults) == (3 - (script.messages == "apart"), 1)

@@ -93,7 +93,7 @@ def test_new_range_ids_end_that_loss():
 
 def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
     verdicts = iter([set(), {"an invariant"}, set()])
-    monkeypatch.setattr(Protocol, "new_violations", lambda *_: next(verdicts))
+    monkeypatch.setattr(Protocol, "_unexplained", lambda *_: next(verdicts))
 
     assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
     assert next(verdicts, None) is None
