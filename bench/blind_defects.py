@@ -1,21 +1,23 @@
 """How many defects that were written without sight of scopes or runs does `check` catch?
 
-    python -m bench.blind_defects [--target] [--only-runs] [NAME...]
+    python -m bench.blind_defects [--target] [--only-runs] [--roles] [NAME...]
 
 Each defect of `blind_defects.toml` is made as an edit of a copy of the source. Only a broken
 invariant counts, and no changed number. `--target` takes the defects of the target's roles, in
-`blind_target_defects.toml`.
+`blind_target_defects.toml`. With `--roles`, the edited copy serves the defect's role, and the
+default `conform run --role` of this checkout judges it.
 """
 
 import argparse
 import json
 import os
+import subprocess
 import tomllib
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import Checkout
+from bench.checkouts import COMMAND, Checkout
 
 DEFECTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))["defect"]
 OF_THE_TARGET = Path(__file__).with_name("blind_target_defects.toml")
@@ -35,10 +37,23 @@ def broken_invariant(copy: Checkout, *command: str) -> str:
     report = json.loads(copy.run(*command, "--format", "json").stdout or "{}")
     for each in report.get("scopes", [report]):
         if "trace" in each:
-            seed = report.get("sampled", {}).get("failing_seed")
-            where = each["name"] if seed is None else f"seed {seed}"
+            seeds = (it["failing_seed"] for key, it in report.items() if key.endswith("sampled"))
+            where = next((f"seed {seed}" for seed in seeds if seed is not None), each["name"])
             return f"{each['trace']['law']['name']} in {where}"
     return ""
+
+
+def failure_of_role(copy: Checkout, role: str) -> str:
+    """Let a copy of the source serve a role, and return the end of the report if that fails."""
+    variables = [f"{name}={value}" for name, value in copy.variables.items()]
+    program = ["env", *variables, *COMMAND, "conform", "serve", "--role", role]
+    command = [*COMMAND, "conform", "run", "--role", role, "--", *program]
+    done = subprocess.run(
+        command, cwd=copy.root.parent, capture_output=True, text=True, check=False
+    )
+    if done.returncode not in {0, 1}:
+        raise SystemExit(done.stderr or done.stdout)
+    return done.stdout.splitlines()[-1] if done.returncode else ""
 
 
 def main() -> None:
@@ -47,19 +62,26 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--only-runs", action="store_true", help="leave out the searches")
     parser.add_argument("--target", action="store_true", help="edit the target's roles")
+    parser.add_argument("--roles", action="store_true", help="test conformance, and not `check`")
     given = parser.parse_args()
     defects = DEFECTS
     command = ["simulate", "--repaired"] if given.only_runs else ["check", "-x"]
-    if given.target:
+    if given.target or given.roles:
         defects = tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]
         command = [*(["simulate"] if given.only_runs else command), "--protocol", "target"]
+    if given.roles:
+        defects = [each for each in defects if "role" in each]
     results, seconds = [], []
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
         for defect in (each for each in defects if each["name"] in given.names or not given.names):
             begun = cpu_seconds_of_children()
             with copy.edited(defect["file"], text_with(defect, copy.root)):
-                found = broken_invariant(copy, *command)
+                found = (
+                    failure_of_role(copy, defect["role"])
+                    if given.roles
+                    else broken_invariant(copy, *command)
+                )
             results.append(bool(found))
             seconds.append(cpu_seconds_of_children() - begun)
             print(f"{defect['name']:<48} {seconds[-1]:5.0f} CPU s  {found or 'MISSED'}", flush=True)
