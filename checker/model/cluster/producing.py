@@ -104,6 +104,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
             _report_sent(cluster, sent)
         return answer
 
+    before = cluster.control
     cluster.front, reply = rules.produce(
         cluster.front, request.topic, request.records, replicate, cluster.tell, POLICIES.get
     )
@@ -117,9 +118,13 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     is_own = isinstance(reply, Sealed) and awaited is not None
     if is_own and len(tried) == 1:
         _hold_for_retry(cluster, tried[0][0].segment_id, request)
-    else:  # a produce of which a part is stored is not repeated, even after an own fence
-        is_cut_short = len(tried) > 1 and _hits_unsealed_fence(cluster, *tried[-1])
-        _fail_produce(cluster, request, reply, is_overlapped=is_cut_short, what="it")
+        return
+    # A produce of which a part is stored is not repeated, even after an own fence.
+    is_cut_short = len(tried) > 1 and _hits_unsealed_fence(cluster, *tried[-1])
+    _fail_produce(cluster, request, reply, is_overlapped=is_cut_short, what="it")
+    if tried and cluster.control != before and "fetch-topic" not in rules.repairs:
+        # [PRD-20] The frontend forgets a segment that it registered for the failed batch.
+        cluster.report(facts.Changed(is_known=False))
 
 
 def _hits_unsealed_fence(cluster: Cluster, sent: Dispatch, reply: ReplicateReply) -> bool:

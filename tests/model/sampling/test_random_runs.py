@@ -15,6 +15,7 @@ from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
 from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import (
     REPLACED,
     first_violation,
@@ -368,3 +369,16 @@ def test_bytes_that_were_sent_to_a_refused_segment_roll_its_namesake_early():
 
     assert (report.verdict, report.but_for) == ("holds", ("refused-command",))
     assert searched(steps, roll_at=3).verdict == "holds"
+
+
+def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch():
+    steps = (
+        "1: f1 hears that the racks are a a a at once",
+        "2: f1 produces a0 and waits, but it misses b2 and it misses b3",
+        "3: f1 is asked at once",
+    )
+    script = Script(brokers=3, replicas=3, racks="a b c", is_hard=False, steps=steps)
+
+    player = Player(replace(script, messages="apart"), Protocol(frozenset()).rules).play_script()
+
+    assert (player.unmet, player.broken, player.is_audited) == ({}, frozenset(), True)
