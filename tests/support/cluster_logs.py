@@ -11,7 +11,7 @@ from random import Random
 
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.sampling.drawing import Dice
+from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.logs.lines import events_from_lines

@@ -7,7 +7,6 @@ so a random run draws it anew, often at a boundary of the state.
 import re
 from collections.abc import Callable, Mapping
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.cluster.auditing import KEYS
 from malachi_model.checker.model.cluster.cluster import ACTS
@@ -15,9 +14,7 @@ from malachi_model.checker.model.cluster.rolling import RANGE
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.situation import Situation
 from malachi_model.checker.model.cluster.state import BITS
-
-if TYPE_CHECKING:
-    from malachi_model.checker.model.sampling.drawing import Dice
+from malachi_model.checker.model.sampling.dice import Dice
 
 ROUND_NUMBERS = (
     *(2**bits for bits in (2, 3, 4, 7, 8, 10, 15, 16, 31, 32, 53)),
@@ -31,12 +28,12 @@ EPOCH = 1_700_000_000_000
 """A real clock's time in milliseconds, which needs more than 32 bits."""
 
 
-def _below_a_round_number(dice: "Dice") -> int:
+def _below_a_round_number(dice: Dice) -> int:
     """Draw a number that a few more records or segments take past a round one."""
     return dice.pick(ROUND_NUMBERS) - dice.pick((1, 1, 2, 3))
 
 
-def _start(dice: "Dice", _now: Situation, _offered: str) -> str:
+def _start(dice: Dice, _now: Situation, _offered: str) -> str:
     """Draw the first offset and segment of an old topic. A large number must not hide the other."""
     offset, segment = (
         _below_a_round_number(dice) if dice.flip(chance) else dice.pick((1, 2, 5))
@@ -45,23 +42,23 @@ def _start(dice: "Dice", _now: Situation, _offered: str) -> str:
     return f"offset {offset} in segment {segment}"
 
 
-def _duration(dice: "Dice", now: Situation) -> int:
+def _duration(dice: Dice, now: Situation) -> int:
     """Draw a positive time that is less than the window, equal to it, or more."""
     window = now.setup.window
     near = (1, window // 2, window // 2, window - 1, window, window + 1, 2 * window, 10 * window)
     return max(1, dice.pick(near))
 
 
-def _step(dice: "Dice", now: Situation, _offered: str) -> str:
+def _step(dice: Dice, now: Situation, _offered: str) -> str:
     step = EPOCH if dice.flip(0.05) else _duration(dice, now)
     return "time passes" if step == now.setup.window else f"time passes by {step}"
 
 
-def _jump(dice: "Dice", now: Situation, _offered: str) -> str:
+def _jump(dice: Dice, now: Situation, _offered: str) -> str:
     return str(dice.pick((-3, -1, 1, 3)) * _duration(dice, now))
 
 
-def _age(dice: "Dice", now: Situation, offered: str) -> str:
+def _age(dice: Dice, now: Situation, offered: str) -> str:
     """Draw a limit of age, mostly at or next to the time since a segment was opened or sealed."""
     segments = (one for _, one in (*now.sealed, *now.heads))
     times = [it for one in segments for it in (one.opened_at, one.sealed_at) if it is not None]
@@ -70,7 +67,7 @@ def _age(dice: "Dice", now: Situation, offered: str) -> str:
     return str(max(0, now.around.now - dice.pick(times) + dice.pick((-1, -1, 0, 1))))
 
 
-def _size(dice: "Dice", now: Situation, offered: str) -> str:
+def _size(dice: Dice, now: Situation, offered: str) -> str:
     """Draw a limit of size, mostly at or next to the bytes of a range's newest sealed segments."""
     if not now.sealed or dice.flip(0.4):
         return offered
@@ -80,15 +77,15 @@ def _size(dice: "Dice", now: Situation, offered: str) -> str:
     return f"more than {max(0, kept + dice.pick((-1, -1, 0, 0, 1)))} bytes"
 
 
-def _page(dice: "Dice", _now: Situation, _offered: str) -> str:
+def _page(dice: Dice, _now: Situation, _offered: str) -> str:
     return str(dice.pick(PAGE_SIZES))
 
 
-def _history_pages(dice: "Dice", _now: Situation, _offered: str) -> str:
+def _history_pages(dice: Dice, _now: Situation, _offered: str) -> str:
     return f"is read in pages of {dice.pick(PAGE_SIZES)}"
 
 
-def _batch(dice: "Dice", now: Situation, offered: str) -> str:
+def _batch(dice: Dice, now: Situation, offered: str) -> str:
     """Draw the records of a produce: now and then many, and with keys for the whole keyspace."""
     if dice.flip(0.05):
         count = dice.pick(LARGE_BATCHES)
@@ -99,15 +96,15 @@ def _batch(dice: "Dice", now: Situation, offered: str) -> str:
     return now.new_records("".join(dice.pick(KEYS) for _ in range(count)))
 
 
-def _policy(dice: "Dice", _now: Situation, offered: str) -> str:
+def _policy(dice: Dice, _now: Situation, offered: str) -> str:
     return "undefined" if dice.flip(0.3) else offered
 
 
-def _unchanged(_dice: "Dice", _now: Situation, offered: str) -> str:
+def _unchanged(_dice: Dice, _now: Situation, offered: str) -> str:
     return offered
 
 
-ARGUMENTS: Mapping[str, Callable[["Dice", Situation, str], str]] = {
+ARGUMENTS: Mapping[str, Callable[[Dice, Situation, str], str]] = {
     r"(?<=produces )[a-z]+[0-9_-](?: [a-z]+[0-9_-])*": _batch,
     r"(?:(?<=page of )|(?<=pages of ))\d+(?!.* in vain)": _page,
     r"(?:(?<=^the history )|(?<=^the history of . ))is read(?: in pages of \d+)?": _history_pages,
@@ -125,7 +122,7 @@ _DRAWS = tuple(ARGUMENTS.values())
 _MERGE = re.compile(f"(?<=merges ){RANGE} and {RANGE}")
 
 
-def with_drawn_arguments(line: str, dice: "Dice", now: Situation) -> str:
+def with_drawn_arguments(line: str, dice: Dice, now: Situation) -> str:
     """Return a line that an act offers in the state `now`, with its free arguments drawn anew."""
     if _MERGE.search(line) and dice.flip(0.5):
         return _with_ranges_swapped(line)

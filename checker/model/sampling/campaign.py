@@ -14,7 +14,8 @@ from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.network.actions import Ask
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
-from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
+from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer

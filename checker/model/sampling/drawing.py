@@ -17,8 +17,7 @@ A change here gives seeds other runs, so `check` may miss what it caught: run
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from itertools import chain, pairwise
-from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import ACTS, Act
 from malachi_model.checker.model.cluster.ordered import RunStep
@@ -27,11 +26,9 @@ from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC, segment_name
 from malachi_model.checker.model.sampling.arguments import with_drawn_arguments
+from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.player import Player
 
-_CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
-
-Item = TypeVar("Item")
 MOST_ACTS = 30
 USUAL = {"produce": 3, "roll": 2, "refresh": 1}
 """The kinds of acts that most runs have, with their weights: without them little can be lost."""
@@ -81,18 +78,6 @@ LAST_ACTS = (
 """The acts that leave a frontend with state of its own: heads, counters, rolls, pending reads."""
 READS = ("consume_anew", "page_history", "read_history", "read_offsets", "read_at")
 """The ways to read that a probe uses now and then, beside a consumer that goes on."""
-
-
-class Dice(Random):
-    """A random generator whose draws are the same in every version of Python."""
-
-    def pick(self, choices: Sequence[Item]) -> Item:
-        """Return one of the choices."""
-        return choices[int(self.random() * len(choices))]
-
-    def flip(self, chance: float) -> bool:
-        """Return True with the given probability."""
-        return self.random() < chance
 
 
 class Theme(Enum):

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.scripts import kinds_of_acts
-from malachi_model.checker.model.sampling.drawing import Dice
+from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.spec.values import replace
 
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")

@@ -39,7 +39,7 @@ from malachi_model.checker.model.promises.happenings import Applied
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
-from malachi_model.checker.model.sampling.drawing import Dice
+from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
