@@ -147,7 +147,7 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
                 yield helper_call("finish_roll", own, "answers")
         case "reshape", str(parent), None:
             yield helper_call("split", own, f"range: {range_named(parent).seq}")
-        case "expire", "expires", None, "0":
+        case "expire", "expires", None, "0", _:
             yield helper_call("expire", own)
         case "fail_over", suspected if task.is_whole:
             primary = f"from: {node_atom(suspected or 'b1')}"
