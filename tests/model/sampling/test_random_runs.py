@@ -9,10 +9,11 @@ from dataclasses import replace
 import pytest
 
 from bench.random_runs import runs_without
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
 from malachi_model.checker.model.sampling.campaign import Protocol
 from malachi_model.checker.model.sampling.player import Player
@@ -382,3 +383,31 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
     player = Player(replace(script, messages="apart"), Protocol(frozenset()).rules).play_script()
 
     assert (player.unmet, player.broken, player.is_audited) == ({}, frozenset(), True)
+
+
+RARE_HARMS = {
+    ("returning-primary", "every_loss_is_told"): (
+        "run:brokers=3,replicas=3,messages=apart,steps=1: f2 produces a0 at once;"
+        " 2: f2 rolls at once; 3: f2 produces c0 d3 at once; 4: f2 splits r0 at once;"
+        " 5: f2 drops r0.s0 at once; 6: the copies at b1 are damaged"
+    ),
+    ("late-move", "a_consumer_is_never_stuck"): (
+        "run:messages=apart,steps=1: f1 produces a0 at once; 2: f2 refreshes at once;"
+        " 3: f2 tries to move r0.s0 to nobody at once, but set_segment_replicas is late;"
+        " 4: f1 rolls at once; 3: goes on"
+    ),
+}
+
+
+@pytest.mark.parametrize(("hole", "invariant"), RARE_HARMS)
+def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invariant):
+    script = settings_named(RARE_HARMS[hole, invariant]).script
+    documented = Protocol(frozenset())
+    repairs = next(each for each in CAUSES if each.name == hole).repairs
+
+    harmed = Player(script, documented.rules).play_script()
+    repaired = Player(script, Protocol(frozenset(with_dependencies(repairs))).rules).play_script()
+
+    assert invariant in harmed.broken
+    assert documented.tolerance.holes_of(invariant, harmed.history.holes) == (hole,)
+    assert (repaired.unmet, repaired.broken) == ({}, frozenset())
