@@ -86,8 +86,9 @@ SEATING = Freedom(
 STALE = Freedom(
     "stale",
     "A refresh may keep any cached head that the view does not list as sealed, with its roll or"
-    " without. It may keep a roll that only a head without replicas has overtaken. It may give a"
-    " cached head the replicas that the view lists.",
+    " without; but a frontend that drops one expired head drops them all. It may keep a roll that"
+    " only a head without replicas has overtaken. It may give a cached head the replicas that the"
+    " view lists.",
     frozenset({"drop_stale_active_segments"}),
     ("RFR-13", "RFR-15", "RFR-17", "RFR-36"),
 )

@@ -140,12 +140,21 @@ def _request_rolls_clauses(it: MismatchContext) -> Clauses:
 
 def _stale_head_clauses(it: MismatchContext) -> Clauses:
     """Yield the ids of the clauses that a wrong `drop_stale_active_segments` may break."""
+    kept = (each.after for each in it.finding.places if each.before is ABSENT)
+    if any(isinstance(each, Head) and _has_expired(it.metadata, each) for each in kept):
+        yield "RFR-36"
     if it.place.startswith(("state.heads", "state.offsets")):
         if any(rolling.is_sealed(it.before, head.id) for head in it.before.heads.values()):
             yield "RFR-12"
         yield "RFR-14" if it.came is ABSENT else "RFR-13"
     if it.place == "state.rolling" and it.came is ABSENT:
         yield "RFR-16"
+
+
+def _has_expired(metadata: Metadata, head: Head) -> bool:
+    """Return whether the metadata lacks a head's segment, and lists a later one."""
+    listed = [each for each, _ in segments_of(metadata, head.id.range_id)]
+    return head.id not in listed and any(each > head.id for each in listed)
 
 
 def _clauses_for_replay_journal(it: MismatchContext) -> Clauses:

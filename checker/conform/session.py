@@ -8,6 +8,7 @@ from functools import partial
 from malachi_model.checker.conform import messages, mismatches, ways
 from malachi_model.checker.conform.breaches import with_specific_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, ExpectedMessage
+from malachi_model.checker.conform.choices import consistent_behaviours
 from malachi_model.checker.conform.logged_views import command_log
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.mismatches import CallMismatch
@@ -174,7 +175,7 @@ class AdapterSession:
         """Make and check one call, unless the frontend's state is unknown; return any mismatch."""
         operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
-        branches = (PossibleState(self._blank),) if is_open else self._branches.get(step.broker)
+        branches = (self._unopened(step.broker),) if is_open else self._branches.get(step.broker)
         if branches is None:
             # Shrinking may have taken the call that opens it, or nobody knows its state any more.
             return None
@@ -213,6 +214,11 @@ class AdapterSession:
             return None
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
+    def _unopened(self, broker: str) -> PossibleState:
+        """Return the state of a frontend before `open`. A restart does not change its choices."""
+        made = [each.choices for each in self._branches.get(broker, ())] or [frozenset()]
+        return PossibleState(self._blank, choices=frozenset.intersection(*made))
+
     def _record_holes(self, broker: str) -> None:
         """Record each hole as open or closed once all possible states of a frontend agree on it.
 
@@ -225,7 +231,7 @@ class AdapterSession:
         for name, is_closed in agreed:
             self.holes[name] = is_closed and self.holes.get(name, True)
         self._branches[broker] = tuple(
-            PossibleState(each.front, each.holes - agreed) for each in branches
+            each._replace(holes=each.holes - agreed) for each in branches
         )
 
     def _new_call_checker(
@@ -239,11 +245,10 @@ class AdapterSession:
         world, repairs = self._outside.world, self._repairs
         self._oracles.ask = self._ask_position_or_rank
         try:
-            found = [
-                way
-                for each in branches
-                for way in ways.allowed_behaviours(asked, each, world, self._foresee, repairs)
-            ]
+            found: list[Behaviour] = []
+            for each in branches:
+                allowed = ways.allowed_behaviours(asked, each, world, self._foresee, repairs)
+                found += consistent_behaviours(allowed, asked, each, world, self._foresee)
             if asked.operation.name == UNLEARNED.name:
                 found += self._unknown_end_behaviours(asked, branches, broker)
             others = reordered_behaviours(

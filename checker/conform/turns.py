@@ -12,7 +12,6 @@ from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.conform.ways import (
     Behaviour,
     CallInput,
-    Holes,
     PossibleState,
     StoreRead,
     allowed_read_results,
@@ -238,14 +237,16 @@ class CallChecker:
             self._check_last_message(message)
         elif len(self._alive) > 1:
             self._check_reply(self._alive[0].reply)
-        if len(self._alive) <= 1:
+        states = tuple(PossibleState(each.front, each.holes, each.choices) for each in self._alive)
+        if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
-            states = tuple(PossibleState(each.front, each.holes) for each in self._alive)
             return CallEnd(states, self._world)
-        found: dict[Frontend, Holes] = {}
-        for each in self._alive:
-            found[each.front] = found.get(each.front, frozenset()) | each.holes
-        return CallEnd(tuple(map(PossibleState._make, found.items())), self._world)
+        found: dict[Frontend, PossibleState] = {}
+        for each in states:
+            same = found.get(each.front, each)
+            holes, choices = same.holes | each.holes, same.choices & each.choices
+            found[each.front] = PossibleState(same.front, holes, choices)
+        return CallEnd(tuple(found.values()), self._world)
 
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""

@@ -37,6 +37,8 @@ ORDERS = 120
 
 Holes = frozenset[tuple[str, bool]]
 """A set of pairs: the name of a finding, and whether its hole is closed."""
+Choices = frozenset[tuple[object, bool]]
+"""A set of pairs: a reading that is all or nothing, and whether the frontend follows it."""
 
 
 class AppliedCommand(NamedTuple):
@@ -58,6 +60,8 @@ class Behaviour(NamedTuple):
     holes: Holes = frozenset()
     """The holes of the documented protocol that this behaviour shows to be open or closed."""
     brought: tuple[AppliedCommand, ...] = ()
+    choices: Choices = frozenset()
+    """What a frontend that behaves so has chosen, in this call or an earlier one."""
 
 
 class PredictionEffects(environment.Environment):
@@ -269,6 +273,8 @@ class PossibleState(NamedTuple):
     front: Frontend
     holes: Holes = frozenset()
     """The findings tested on the way to this state, each with whether its hole is closed."""
+    choices: Choices = frozenset()
+    """What the frontend has chosen on the way to this state."""
 
 
 def allowed_behaviours(

@@ -10,7 +10,11 @@ from malachi_model.checker.model.cases import machine
 from malachi_model.checker.model.cases.recordings import Recording
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss, unknown_end_served
-from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
+from malachi_model.checker.model.findings.freedoms import (
+    READINGS,
+    compose_rules,
+    keep_unlisted_heads,
+)
 from tests.conform.test_conform_freedoms import judged
 from tests.support.recordings import path_of, written
 
@@ -158,3 +162,28 @@ def test_a_departure_fails_over_the_wire_and_is_named_in_a_recording(
     ]
     assert replay_paths([written(tmp_path, stranger, "other")]).unexplained == 1
     assert judged(of_text("own", case), read_consume=operation_with("read_consume", fault).run)
+
+
+def keep_unlisted_heads_of_other_topics(original, front):
+    """Has the safeguard RFR-36 for the topic `t` alone."""
+    is_other = any(range_id.topic != "t" for range_id in front.heads)
+    return keep_unlisted_heads(original, front) if is_other else original(front)
+
+
+@pytest.mark.parametrize("level", ["L2", "L3"])
+def test_a_frontend_drops_every_expired_head_or_none(level):
+    """[RFR-36] Below L3, the next produce shows what it did. A restart changes nothing."""
+    first = [*EXPIRED, f"produce {RECORD}"]
+    second = [each.replace('"t"', '"u"') for each in (*WRITTEN, *first)]
+    case = of_text("own", case_of([*first, *second]))
+    always, partly = (
+        {"drop_stale_active_segments": operation_with("drop_stale_active_segments", each).run}
+        for each in (keep_unlisted_heads, keep_unlisted_heads_of_other_topics)
+    )
+
+    finding = judged(case, level, **partly)
+
+    assert judged(case, level) is None
+    assert judged(case, level, **always) is None
+    assert finding is not None
+    assert finding.clause == "RFR-36" or (level, finding.op) == ("L2", "produce")

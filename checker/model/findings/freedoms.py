@@ -304,6 +304,12 @@ class Alternative:
     function: Function
     needs: str | Callable[[Frontend], bool] = ""
     """A field of `Frontend` that must not be empty, or a predicate, for this to have any effect."""
+    is_all_or_nothing: bool = False
+    """Whether a frontend must behave so in every call or in none.
+
+    Such a reading lacks a safeguard of the reference. A frontend that has the safeguard in some
+    calls only has not read the document otherwise: it has a bug.
+    """
 
     def may_affect(self, call: str, front: Frontend) -> bool:
         """Return whether this behaviour can change the result of a call on this frontend."""
@@ -327,7 +333,7 @@ READINGS = (
     Alternative(freedoms.FENCES, ("active_roll",), roll_head_even_if_sealed, "heads"),
     Alternative(freedoms.SEATING, ("produce",), produce_keeping_sealed_head, "heads"),
     Alternative(freedoms.STALE, DROP, keep_retired_heads, "heads"),
-    Alternative(freedoms.STALE, DROP, keep_unlisted_heads, "heads"),
+    Alternative(freedoms.STALE, DROP, keep_unlisted_heads, "heads", is_all_or_nothing=True),
     Alternative(freedoms.STALE, DROP, keep_rolls_of_cached_heads, "rolling"),
     Alternative(freedoms.STALE, DROP, keep_roll_if_head_lacks_replicas, "rolling"),
     Alternative(freedoms.STALE, DROP, copy_listed_replicas_to_heads, "heads"),
