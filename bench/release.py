@@ -17,11 +17,11 @@ from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.support.exits import Exit
 
 LIMIT = 3_600
-ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "tests")
+ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "tests")
 OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
-| what | version | states or tests | seconds | CPU seconds | peak MB |
+| what | version | states, calls or tests | seconds | CPU seconds | peak MB |
 | --- | --- | --- | --- | --- | --- |"""
 
 
@@ -35,6 +35,17 @@ def cold_check(copy: Checkout) -> Run:
     """Run the default check with nothing cached or compiled."""
     shutil.rmtree(copy.cache, ignore_errors=True)
     return check(copy)
+
+
+def conform_run(copy: Checkout) -> Run:
+    """Run the default `conform run` on the reference, which a second process serves."""
+    command = [*COMMAND, "conform", "run", "--", *COMMAND, "conform", "serve"]
+    return run(command, copy.root, LIMIT, copy.variables)
+
+
+def figures_of_conformance(done: Run) -> tuple[float, ...]:
+    """Return the calls, the seconds, the CPU seconds and the peak bytes of `conform run`."""
+    return int(re.findall(r"([\d,]+) calls: ", done.output)[0].replace(",", "")), *done[:3]
 
 
 def make_test(checkout: Path, cache: Path) -> Run:
@@ -111,6 +122,11 @@ class Bench:
         stopped = partial(check, self.new, OPEN, "--max-states", code=Exit.UNFINISHED)
         both = [partial(stopped, str(states)) for states in STATES]
         self.pair(f"`check {OPEN} --max-states`", ("small", "large"), both)
+
+    def conform(self) -> None:
+        """Measure the default test of a frontend."""
+        both = [partial(conform_run, each) for each in (self.old, self.new)]
+        self.pair("`conform run`", ("release", "now"), both, figures_of_conformance)
 
     def tests(self) -> None:
         """Measure `make test` in the two checkouts themselves. Their setup is not timed."""

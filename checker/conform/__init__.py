@@ -2,8 +2,8 @@
 
 A run goes through these modules in turn.
 
-1. `selection` reads the settings and chooses handwritten `scenarios` and random `walks`. Both
-consist of `steps`.
+1. `selection` reads the settings and chooses handwritten `scenarios`, random `walks` and
+`selected_walks`. All consist of `steps`.
 
 2. `suite_run` plays each scenario against an adapter, which `pipes_and_sockets` starts. A failure
 is confirmed by a second run, and `shrinking` removes the steps that it does not need.

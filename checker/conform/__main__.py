@@ -6,7 +6,12 @@ This is the same as `malachi-model conform serve`, but starts faster.
 import argparse
 import sys
 
-from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
+from malachi_model.checker.conform.serving import (
+    collect_garbage_rarely,
+    reference_adapter,
+    serve,
+    serve_socket,
+)
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
@@ -36,6 +41,7 @@ def main() -> None:
         if broker is None:
             parser.error(f"there is no defective frontend {given.wrong}")
         adapter = broker.adapter(repairs)
+    collect_garbage_rarely()
     if given.tcp:
         serve_socket(adapter)
     else:

@@ -18,6 +18,7 @@ from malachi_model.checker.conform.scenarios import (
     shipped_names,
     shipped_scenario,
 )
+from malachi_model.checker.conform.selected_walks import PREFIX, selected_walk, selected_walk_names
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.model.calls.calls import PROFILES
@@ -73,7 +74,9 @@ class ConformSettings:
             drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
             own = (each.scenario for each in probes() if each.repair in self.required_repairs)
-            known = [*own, *map(shipped_scenario, wanted), *drawn]
+            stored = selected_walk_names() if self.walks else ()
+            selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
+            known = [*own, *map(shipped_scenario, wanted), *drawn, *selected]
         names = {one.id for one in known}
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
@@ -150,7 +153,9 @@ def needs_random_scenarios(only: Sequence[str]) -> bool:
     is the exact name of one.
     """
     return not only or any(
-        not WALK.fullmatch(pattern) and may_match_prefix(pattern, "walk-") for pattern in only
+        not (WALK.fullmatch(pattern) or pattern.startswith(PREFIX))
+        and may_match_prefix(pattern, "walk-")
+        for pattern in only
     )
 
 
@@ -166,7 +171,9 @@ def name_matches(name: str, only: Sequence[str]) -> bool:
 
 
 def walk_named(name: str) -> Scenario | None:
-    """Generate the random scenario with a name like `walk-core-3`; None for any other name."""
+    """Return the walk with a name like `walk-core-3` or `walk-selected-3`, or else None."""
+    if name in selected_walk_names():
+        return selected_walk(name)
     found = WALK.fullmatch(name)
     kinds: tuple[WalkKind, ...] = (*PROFILES, "mixed")
     kind = next((one for one in kinds if found and one == found[1]), None)

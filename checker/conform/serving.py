@@ -3,6 +3,7 @@
 Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
 """
 
+import gc
 import os
 import socket
 from collections.abc import Collection, Mapping
@@ -236,6 +237,11 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
         if answer is None:
             return
         send(answer)
+
+
+def collect_garbage_rarely() -> None:
+    """Tune a process that only serves. Decoding views makes many objects, and no cycles."""
+    gc.set_threshold(50_000, 50, 100)
 
 
 def serve_socket(adapter: ReferenceAdapter) -> None:

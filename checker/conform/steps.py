@@ -83,6 +83,12 @@ class RunEnvironment:
         self.world = begun
         self._remembered: dict[str, Views] = {}
 
+    def fork(self) -> "RunEnvironment":
+        """Return a copy that can go on in another way."""
+        other = RunEnvironment(self.world)
+        other._remembered.update(self._remembered)
+        return other
+
     def apply_event(self, step: Step) -> None:
         """Apply another party's step: save a snapshot, or change the control plane or a store."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":

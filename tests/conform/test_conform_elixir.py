@@ -17,8 +17,10 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.exhaustive import collect_calls
 from malachi_model.checker.conform.known_failures import read_known
 from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.selected_walks import selected_walk_names
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.repairs import READS
 from malachi_model.checker.support.exits import Exit
 
 ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
@@ -301,8 +303,10 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     said = capsys.readouterr().out
     results = [json.loads(line) for line in events.read_text("utf-8").splitlines()[1:-1]]
     failed = {each["id"]: each for each in results if each["outcome"] != "pass"}
+    selected = {name: failed[name] for name in selected_walk_names() if name in failed}
     assert code == Exit.BROKEN
-    assert {name: each["clause"] for name, each in failed.items()} == FAULTS
+    assert {name: each["clause"] for name, each in failed.items() if name not in selected} == FAULTS
+    assert {each["signature"].split()[1] for each in selected.values()} <= {*READS, "record_fence"}
     golden("conform run", re.findall(r"(?m)^\d.*", said))
     golden("conform run", said, "listed-replicas", "ArgumentError")
     assert {name for each in read_known(known) for name in each.scenarios} == FAULTS.keys()

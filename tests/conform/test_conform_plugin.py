@@ -102,9 +102,10 @@ def test_a_failure_is_told_as_the_terminal_report_tells_it(
     capsys.readouterr()
     run(["conform", "run", "--config", CONFIG])
     told = capsys.readouterr().out
-    causes, _, rest = told.split("\nwrong broker")[0].partition(f"{ONE}: fail/state")
+    causes, _, rest = told.rstrip().partition(f"{ONE}: fail/state")
     report = f"{ONE}: fail/state{rest}"
-    assert causes.startswith(f"configuration: {CONFIG}\n1 failure:\n1. record_seal: ")
+    assert causes.startswith(f"configuration: {CONFIG}\n")
+    assert "\n1 failure:\n1. record_seal: " in causes
     golden("conform run", report, CONFIG)
     assert report in failed.stdout.str()
 

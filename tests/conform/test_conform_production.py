@@ -7,19 +7,26 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.diagnosis import find_shared_defects
-from malachi_model.checker.conform.known_failures import compare_with_known
+from malachi_model.checker.conform.known_failures import (
+    compare_with_known,
+    index_entries,
+    known_failures_toml,
+    read_known,
+)
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.reports.summary import group_by_cause
-from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.reports.summary import Rerun, Summary, group_by_cause
+from malachi_model.checker.conform.reports.terminal import overview_lines
+from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
+from malachi_model.checker.conform.selected_walks import selected_walk, selected_walk_names
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.suite_run import Bench, PlayResult, ScenarioResult
+from malachi_model.checker.conform.suite_run import Bench, PlayResult, ScenarioResult, run_scenario
 from malachi_model.checker.conform.walks import walks
 from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.support.exits import Exit
-from tests.support.production_broker import newest
+from tests.support.production_broker import READS, newest
 
 FAULTS = {
     "core-a-read-without-replicas-fails": "RDG-36",
@@ -41,7 +48,7 @@ def bench_of(adapter: ReferenceAdapter) -> Bench:
 
 @pytest.fixture(scope="module")
 def played() -> dict[str, PlayResult]:
-    """The default run."""
+    """The default run, without the selected walks."""
     bench = bench_of(newest())
     scenarios = [*shipped_scenarios(), *walks(PROFILES, 3, 0)]
     return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
@@ -136,3 +143,22 @@ def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) ->
     said = capsys.readouterr().out
     assert code == Exit.OK
     golden("conform run", said)
+
+
+@pytest.mark.slow
+def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what_to_do(tmp_path):
+    bench, today, path = bench_of(newest()), date(2027, 1, 1), tmp_path / "known.toml"
+    listed = [run_scenario(bench, shipped_scenario(each), "L3", shrink=False) for each in FAULTS]
+    weighed = [compare_with_known(each, {}, today) for each in listed]
+    path.write_text(known_failures_toml(weighed, {}, (), today), "utf-8")
+    known = read_known(path)
+
+    walked = (selected_walk(each) for each in selected_walk_names())
+    results = [run_scenario(bench, each, "L3", shrink=False) for each in walked]
+    weighed = tuple(compare_with_known(each, index_entries(known), today) for each in results)
+    summary = Summary("production", "L3", Rerun(), weighed, listed=known)
+
+    failing = {failure.finding.op for each in results for failure in each.failures}
+    assert failing <= {*READS, "record_fence"}, "only where its faults are"
+    assert summary.known_count > 0
+    assert sum("--write-known" in each for each in overview_lines(summary, is_verbose=False)) == 1

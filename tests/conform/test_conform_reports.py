@@ -220,7 +220,9 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden
     name = shipped_scenarios()[3].id
     assert not any(line.startswith(name) for line in short)
     assert any(line.startswith(f"{name}: unsupported") for line in whole)
-    assert short[0] == "4 failures, with 4 different causes:"
+    heading = short.index("4 failures, with 4 different causes (-v shows each scenario in full):")
+    assert short[heading - 1].startswith("level reached: ")
+    assert all("See it again: " in lines[-1] for lines in (short, whole)), "it ends with a failure"
     assert [
         line for line in short if line.startswith(f"{shipped_scenarios()[1].id}: fail/reply")
     ] == []

@@ -13,6 +13,7 @@ from malachi_model.checker.conform.reports.summary import (
     counts_line,
     profile_lines,
 )
+from malachi_model.checker.conform.selected_walks import PREFIX as SELECTED
 from malachi_model.checker.conform.steps import Step
 from malachi_model.checker.conform.suite_run import ScenarioResult
 from malachi_model.checker.model.calls.calls import PROFILES
@@ -36,16 +37,23 @@ CHECKED = {
 
 
 def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
-    """Yield the terminal report: the failures by cause, the counts and the level reached.
+    """Yield the terminal report: the counts and the level reached, and then the failures by cause.
 
-    Failures are printed in full if `is_verbose` is set or there is only one. Scenarios that the
-    adapter does not support are only counted, as they are not failures.
+    The failures come last, so that they are on the screen when the run ends. They are printed in
+    full if `is_verbose` is set or there is only one. Scenarios that the adapter does not support
+    are only counted, as they are not failures.
     """
+    for weighed in summary.untested if is_verbose else ():
+        yield from failure_with_rerun(weighed, summary.rerun)
+    yield from overview_lines(summary, is_verbose=is_verbose)
     is_whole = is_verbose or len(summary.failed) == 1
     yield from cause_lines(summary, is_short=is_whole)
-    if is_whole:
-        for weighed in (*summary.failed, *(summary.untested if is_verbose else ())):
-            yield from failure_with_rerun(weighed, summary.rerun)
+    for weighed in summary.failed if is_whole else ():
+        yield from failure_with_rerun(weighed, summary.rerun)
+
+
+def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
+    """Yield the counts of a run, what it could not test, the open holes and the level reached."""
     checked = CHECKED[summary.level]
     yield f"{summary.implementation}, judged at {summary.level} (this level checks {checked})"
     yield counts_line(summary)
@@ -65,6 +73,12 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
             " (--profile defensive includes them)"
         )
     yield from unscoped_warning(summary.listed)
+    is_selected = {each.result.scenario.id.startswith(SELECTED) for each in summary.failed}
+    if summary.listed and is_selected == {True}:
+        yield (
+            "only selected walks fail, which may show a known failure in a new way"
+            " (`conform run --write-known` on the same file adds them, and keeps the reasons)"
+        )
     if summary.interruption:
         yield summary.interruption
     if summary.probed is not None:
@@ -78,7 +92,8 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
     """Yield each failure cause's title, with its advice if `is_short`, or else its details."""
     if not summary.causes:
         return
-    yield f"{causes_line(summary)}:"
+    hint = "" if is_short else " (-v shows each scenario in full)"
+    yield f"{causes_line(summary)}{hint}:"
     for number, group in enumerate(summary.causes, 1):
         yield f"{number}. {group.title} ({group.scenario_count_text})"
         if is_short and group.advice:
@@ -89,8 +104,6 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
                 yield "     it last wrote on standard error:"
                 written = last_lines(group.first.weighed.result.complaints)
                 yield from (f"       {line}" for line in written)
-    if not is_short:
-        yield "-v shows each scenario in full"
 
 
 def unsupported_lines(summary: Summary) -> Iterator[str]:

@@ -1,0 +1,127 @@
+"""The selected walks: correct frontends pass, subtle mistakes fail, and they are up to date."""
+
+import json
+import tomllib
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from bench.blind_defects import text_with
+from bench.blind_frontends import failures_of
+from bench.checkouts import Checkout
+from bench.selected_walks import UNCOVERED, one_sided_conditions, surviving_mutants
+from bench.walk_mutants import frontend_mutants
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.channel import InProcess
+from malachi_model.checker.conform.defensive import realistic_scenario
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.selected_walks import (
+    decode_walk,
+    encode_walk,
+    selected_walk,
+    selected_walk_names,
+)
+from malachi_model.checker.conform.serving import reference_adapter
+from malachi_model.checker.conform.suite_run import Bench, run_scenario
+from malachi_model.checker.model.calls.operations import OPERATIONS, operation_with
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
+from malachi_model.checker.support.exits import Exit
+
+DEFECTS = tomllib.loads(
+    (Path(__file__).parents[1] / "data" / "frontend_defects.toml").read_text("utf-8")
+)["defect"]
+STALE = "run `python -m bench.selected_walks`, which builds the walks for today's code"
+
+
+def selected():
+    return [selected_walk(name) for name in selected_walk_names()]
+
+
+def following(readings):
+    """The reference with these other readings of the document."""
+    calls = {
+        op: operation_with(op, compose_rules(tuple(e.function for e in readings if op in e.calls)))
+        for op in {op for each in readings for op in each.calls}
+    }
+    return reference_adapter({**OPERATIONS, **calls})
+
+
+CORRECT = {
+    "the reference": reference_adapter,
+    "every other reading": lambda: following(READINGS),
+    "the even readings": lambda: following(READINGS[::2]),
+    "the odd readings": lambda: following(READINGS[1::2]),
+    "every repair": lambda: reference_adapter(repairs=tuple(REPAIRS)),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "share", [slice(0, None, 6), pytest.param(slice(None), marks=pytest.mark.long)]
+)
+@pytest.mark.parametrize("name", CORRECT)
+def test_a_correct_frontend_passes(name, share):
+    adapter = CORRECT[name]()
+    bench = Bench(lambda: InProcess(adapter), Limits())
+
+    results = [run_scenario(bench, each, "L3", shrink=False) for each in selected()[share]]
+
+    assert {each.outcome for each in results} == {"pass"}
+
+
+@pytest.mark.slow
+def test_a_walk_has_one_frontend_and_real_inputs_and_reads_back_from_its_lines():
+    for walk in selected():
+        assert walk.broker_count == 1
+        assert realistic_scenario(walk) is walk
+        assert decode_walk(encode_walk(walk)) == walk
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "defects",
+    [DEFECTS, *(pytest.param([each], marks=pytest.mark.long) for each in DEFECTS)],
+    ids=["together", *(each["name"] for each in DEFECTS)],
+)
+def test_a_subtle_mistake_in_the_frontend_alone_fails_the_default_run(defects, tmp_path):
+    copy = Checkout(tmp_path)
+
+    with ExitStack() as edits:
+        for each in defects:
+            edits.enter_context(copy.edited(each["file"], text_with(each, copy.root)))
+        failures = failures_of(copy)
+
+    selected_ones = [each for each in failures if each["id"] in selected_walk_names()]
+    failing_calls = {each["signature"].split()[1] for each in selected_ones}
+    assert failing_calls == {each["call"] for each in defects}
+
+
+@pytest.mark.slow
+def test_every_condition_of_a_frontend_comes_out_in_several_ways_or_is_listed():
+    listed = json.loads(UNCOVERED.read_text("utf-8"))["conditions"]
+
+    found = one_sided_conditions([*shipped_scenarios(), *selected()])
+
+    assert sorted({*found} - {*listed}) == [], STALE
+
+
+@pytest.mark.long
+def test_every_mutant_of_a_frontend_is_killed_or_is_listed():
+    listed = json.loads(UNCOVERED.read_text("utf-8"))["mutants"]
+
+    found = surviving_mutants([*shipped_scenarios(), *selected()], frontend_mutants())
+
+    assert sorted({each.name for each in found} - {*listed}) == [], STALE
+
+
+@pytest.mark.slow
+def test_no_walks_leaves_the_selected_ones_out_unless_one_is_named(capsys):
+    without = ["conform", "run", "--reference", "--walks", "0", "--only"]
+
+    assert run([*without, "walk-selected-*"]) == Exit.NOTHING
+    assert run([*without, "walk-selected-2"]) == Exit.OK
+    assert run(["explain", "walk-selected-2"]) == Exit.OK
+    assert selected_walk("walk-selected-2").about in capsys.readouterr().out
