@@ -24,7 +24,12 @@ from malachi_model.checker.conform.steps import (
     Step,
     ViewOf,
 )
-from malachi_model.checker.conform.turns import CallChecker, check_message_id, reordered_behaviours
+from malachi_model.checker.conform.turns import (
+    CallChecker,
+    CallEnd,
+    check_message_id,
+    reordered_behaviours,
+)
 from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import UNLEARNED, Behaviour, CallInput, PossibleState
 from malachi_model.checker.model.calls.calls import Arguments
@@ -186,7 +191,7 @@ class AdapterSession:
             self._number, step.broker, step.op, args, step.now, show=self._is_shown
         )
         received = self._channel.exchange(message, turn.answer_request, turn.expected_message)
-        ended = turn.finish_call(received)
+        ended = self._finish_call(turn, received)
         self.calls += 1
         self._outside.world = ended.world
         if turn.replies:
@@ -213,6 +218,14 @@ class AdapterSession:
             self._record_holes(step.broker)
             return None
         return with_specific_clause(found, branches[0].front, ours, *turn.replies)
+
+    def _finish_call(self, turn: CallChecker, received: Message) -> CallEnd:
+        """Check the message that ends a call. A page that ends elsewhere may need other keys."""
+        self._oracles.ask = self._ask_position_or_rank
+        try:
+            return turn.finish_call(received)
+        finally:
+            self._oracles.ask = None
 
     def _unopened(self, broker: str) -> PossibleState:
         """Return the state of a frontend before `open`. A restart does not change its choices."""

@@ -304,11 +304,11 @@ class CallChecker:
         return bool(found)
 
     def _accept_read_reply(self, observed: object) -> bool:
-        """Return whether a read's reply fits the stores' answers; False if no store answered.
+        """Return whether a read's reply fits the stores' answers; False for any other call.
 
         If so, keep only the allowed behaviours that end in this reply.
         """
-        if not self._heard:
+        if self._asked.operation.name not in READS.calls:
             return False
         fronts = list({id(each.front): each.front for each in self._alive}.values())
         found = allowed_read_results(self._asked, fronts, self._world, self._heard, self._repairs)

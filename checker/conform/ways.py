@@ -27,7 +27,15 @@ from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, MergeRanges, SplitRange
 from malachi_model.spec.freedoms import READS
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, Ok, ReadReply, Records, Refusal, Unexpected
+from malachi_model.spec.replies import (
+    CommandReply,
+    Eof,
+    Ok,
+    ReadReply,
+    Records,
+    Refusal,
+    Unexpected,
+)
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Millis, Offset, RangeId, SegmentId, State
 
@@ -440,11 +448,15 @@ class ReplayingStores(PredictionEffects):
         world: Backend,
         heard: list[StoreRead],
         knows: Frontend | None = None,
+        *,
+        cuts_sealed: bool = False,
     ) -> None:
         super().__init__(world, (), asked.now)
         self._heard = heard
         self._knows = knows
         """If set, reads of an active segment stop at the end that this frontend knows."""
+        self._cuts_sealed = cuts_sealed
+        """Whether reads of a sealed segment stop there too."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
@@ -459,17 +471,22 @@ class ReplayingStores(PredictionEffects):
             self.world, effect, None, self.world.authority, None
         ).answer
         assert isinstance(answer, ReadReply)
-        return answer if self._knows is None else cut_at_known_end(self._knows, segment_id, answer)
+        if self._knows is None:
+            return answer
+        return cut_at_known_end(self._knows, segment_id, answer, cuts_sealed=self._cuts_sealed)
 
 
-def cut_at_known_end(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadReply:
-    """Drop the records of an active segment that lie past the end that the frontend knows."""
+def cut_at_known_end(
+    front: Frontend, segment_id: SegmentId, answer: ReadReply, *, cuts_sealed: bool = False
+) -> ReadReply:
+    """Drop the records past the end that the frontend knows; by default, of an active segment."""
     range_id = segment_id.range_id
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
-    if not isinstance(answer, Records) or segment.state is not State.ACTIVE:
+    if not isinstance(answer, Records) or not (cuts_sealed or segment.state is State.ACTIVE):
         return answer
     end = max(front.offsets.get(range_id, 0), front.durable.get(range_id, 0))
-    return Records(tuple(each for each in answer.records if (each.offset or 0) < end))
+    kept = tuple(each for each in answer.records if (each.offset or 0) < end)
+    return Eof() if cuts_sealed and not kept else Records(kept)
 
 
 def allowed_read_results(
@@ -487,8 +504,13 @@ def allowed_read_results(
     for front in fronts:
         effects = [e.effect for e in heard]
         for operation in allowed_operations(asked, front, world, repairs, effects):
-            for knows in (None, front):
-                ahead = ReplayingStores(asked, world, heard, knows)
+            # A demanded repair may have to read a sealed segment past the counter.
+            for knows, cuts_sealed in (
+                (None, False),
+                (front, False),
+                (front, not repairs.demanded),
+            ):
+                ahead = ReplayingStores(asked, world, heard, knows, cuts_sealed=cuts_sealed)
                 found.append(ahead.behaviour(operation, *operation.run(front, asked.args, ahead)))
         found.extend(
             Behaviour((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)

@@ -26,7 +26,7 @@ from malachi_model.checker.conform.selected_walks import (
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench, run_scenario
 from malachi_model.checker.model.calls.operations import OPERATIONS, operation_with
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.repairs import READS, REPAIRS
 from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
 from malachi_model.checker.support.exits import Exit
 
@@ -49,7 +49,21 @@ def following(readings):
     return reference_adapter({**OPERATIONS, **calls})
 
 
+def read_below_the_counter(original, front, *given):
+    """Asks a store for no record at or above the frontend's counter, as Malachi does."""
+    *arguments, read_fun = given
+
+    def read(broker, segment_id, offset, most):
+        known = front.offsets.get(segment_id.range_id, 0) - offset
+        return read_fun(broker, segment_id, offset, max(0, min(most, known)))
+
+    return original(front, *arguments, read)
+
+
 CORRECT = {
+    "reads below the counter": lambda: reference_adapter(
+        {**OPERATIONS, **{op: operation_with(op, read_below_the_counter) for op in READS}}
+    ),
     "the reference": reference_adapter,
     "every other reading": lambda: following(READINGS),
     "the even readings": lambda: following(READINGS[::2]),
@@ -60,7 +74,7 @@ CORRECT = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "share", [slice(0, None, 6), pytest.param(slice(None), marks=pytest.mark.long)]
+    "share", [slice(2, None, 8), pytest.param(slice(None), marks=pytest.mark.long)]
 )
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_frontend_passes(name, share):
