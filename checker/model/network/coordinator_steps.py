@@ -69,7 +69,8 @@ def a_coordinator_does_what_its_reports_call_for(step: Step[Coordinator, Tick]) 
     ring, list_copies = before.settings.first_ring | before.joined, m.ListCopies()
     due += [(vnode, m.ListTopics(ring)) for vnode in sorted(ring)]
     due += [(disk.broker, list_copies) for disk in before.settings.first_disks]
-    return expect(step, due, views=Map(), inventories=Map(), closings=Map(closings))
+    kept: Map[SegmentId, Closing] = Map(closings)
+    return expect(step, due, views=Map(), inventories=Map(), closings=kept)
 
 
 class Duties:

@@ -196,10 +196,11 @@ class Service:
             return
         primary = head.primary.broker
         others = sorted(self.live - {primary}) if dice.random() < SHARE_OF_STORES else [frontend]
-        outward, inward = {(primary, it) for it in others}, {(it, primary) for it in others}
+        outward: set[tuple[Address, Address]] = {(primary, each) for each in others}
+        inward = {(receiver, sender) for sender, receiver in outward}
         self._cut = dice.choice((outward, inward, outward | inward))
-        consume = Consume(head.id.range_id, START, 1000)
-        for operation in dice.sample((produce, consume), 2):
+        operations: list[Operation] = [produce, Consume(head.id.range_id, START, 1000)]
+        for operation in dice.sample(operations, 2):
             self._ask_patiently(frontend, operation, self.live - {primary})
         self._cut = set()
 
