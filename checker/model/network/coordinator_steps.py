@@ -22,7 +22,7 @@ from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.messages import CopyReport, Status
 from malachi_model.reference.target.values import Disk, Segment, Topic
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import RangeId
+from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
 def a_coordinator_only_notes_a_report(
