@@ -6,7 +6,7 @@ each event that may change that state, harmless questions check that the two sti
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Generic, TypeVar
 
@@ -100,15 +100,7 @@ class Shadow(ABC, Generic[State]):
         wrong = [each for each in unasked if each not in self.sent and not self.may_add(node, each)]
         if not missing and not wrong:
             return
-        details = [f"it sends:  {envelope_text(self.name, *each)}" for each in sends]
-        details = details or ["it sends nothing"]
-        details += [f"missing:   {envelope_text(self.name, *each)}" for each in missing]
-        details += [f"forbidden: {envelope_text(self.name, *each)}" for each in wrong]
-        for wanted in missing[:1]:
-            alike = [it for it in unasked if type(it.message) is type(wanted.message)]
-            for got in [it for it in alike if it.to == wanted.to][:1]:
-                places = _differences(body_of(wanted.message), body_of(got.message), "body")
-                details += islice(places, MOST_DIFFERENCES)
+        details = comparison(self.name, sends, missing, wrong, unasked)
         raise ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
 
     @abstractmethod
@@ -130,6 +122,26 @@ class Shadow(ABC, Generic[State]):
     def does_for(self, _node: State, send: m.Send, due: m.Send) -> bool:
         """Whether a message is the one that is due, up to the free choices."""
         return send == due
+
+
+def comparison(
+    name: Address,
+    sends: m.Sends,
+    missing: Sequence[m.Send],
+    wrong: Sequence[m.Send],
+    unasked: Sequence[m.Send],
+) -> list[str]:
+    """Return the lines of a wrong answer, with the fields in which an `unasked` message differs."""
+    details = [f"it sends:  {envelope_text(name, *each)}" for each in sends]
+    details = details or ["it sends nothing"]
+    details += [f"missing:   {envelope_text(name, *each)}" for each in missing]
+    details += [f"forbidden: {envelope_text(name, *each)}" for each in wrong]
+    for wanted in missing[:1]:
+        alike = [it for it in unasked if type(it.message) is type(wanted.message)]
+        for got in [it for it in alike if it.to == wanted.to][:1]:
+            places = _differences(body_of(wanted.message), body_of(got.message), "body")
+            details += islice(places, MOST_DIFFERENCES)
+    return details
 
 
 def _differences(wanted: Term, got: Term, path: str) -> Iterator[str]:
