@@ -9,6 +9,8 @@ from malachi_model.checker.model.network.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")
 PLAYS = default_plays()
+FRONTEND_PLAYS = default_plays(role="frontend")
+"""All of `PLAYS`, and those that only a frontend has."""
 
 
 def programs_of(role, folder, step=None, server=RoleServer):
@@ -19,4 +21,5 @@ def programs_of(role, folder, step=None, server=RoleServer):
 
 def first_failure(programs, names=PLAYS):
     """Return the failure of the first of these runs that fails, or None."""
-    return next(filter(None, (PLAYS[name](programs).failure for name in names)), None)
+    plays = default_plays(role=programs.role)
+    return next(filter(None, (plays[name](programs).failure for name in names)), None)

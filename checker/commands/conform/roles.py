@@ -108,7 +108,7 @@ def selected_plays(asked: RoleOptions) -> dict[str, Play]:
         plays = {str(path): saved_play(path) for each in asked.files for path in cases_in(each)}
     else:
         count = trials.RANDOM_RUNS if asked.walks is None else asked.walks
-        plays = trials.default_plays(asked.seed, count)
+        plays = trials.default_plays(asked.seed, count, asked.role)
     for pattern in asked.only:
         if not any(name_matches(name, (pattern,)) for name in plays):
             raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
@@ -185,8 +185,8 @@ def report_failure(asked: RoleOptions, name: str, failure: Failure) -> None:
         selection = ["--scenarios", str(path)]
     elif asked.files:
         selection = ["--scenarios", name]
-    elif name.startswith("random-"):
-        selection = ["--seed", name.removeprefix("random-"), "--walks", "1", "--only", name]
+    elif name.startswith(("random-", "slow-")):
+        selection = ["--seed", name.partition("-")[2], "--walks", "1", "--only", name]
     else:
         selection = ["--only", name]
     say(f"again: {asked.command(*selection)}")

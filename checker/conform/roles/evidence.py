@@ -1,8 +1,7 @@
 """Judges a frontend or a coordinator: each message needs evidence among those that it has got.
 
-These two roles have many free choices, so nothing is demanded of a single step. The promises judge
-what they achieve, on the reference's stores and vnodes. The checks here find a message that is
-unsafe even if it happens to do no harm in this run.
+The promises judge what these roles achieve, on the reference's stores and vnodes. The checks here
+find a message that is unsafe even if it happens to do no harm in this run. They demand no message.
 """
 
 from collections.abc import Iterator

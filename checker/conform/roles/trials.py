@@ -8,10 +8,14 @@ from functools import partial
 
 from malachi_model.checker.conform import channel
 from malachi_model.checker.conform.roles.evidence import Evidence
+from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
+from malachi_model.checker.conform.roles.jobs import JobShadows
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, Monitor
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.shadows import StoreShadow, VnodeShadow
+from malachi_model.checker.conform.roles.slow_requests import SlowRequests, draw_slow_layout
+from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
 from malachi_model.checker.model.cases.target_cases import why_impossible
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
@@ -34,10 +38,17 @@ MONITORS: Mapping[str, Callable[[Address, Exchange], Monitor]] = {
     "store": StoreShadow,
     "vnode": VnodeShadow,
     "coordinator": Evidence,
-    "frontend": Evidence,
+    "frontend": JobShadows,
 }
+OWN_RACES: Mapping[str | None, Mapping[str, Arrangement]] = {
+    "vnode": VNODE_RACES,
+    "frontend": FRONTEND_RACES,
+}
+"""The races that only the test of one role has."""
 RANDOM_RUNS = 30
 """How many random runs the default test has."""
+SLOW_RUNS_EACH = 3
+"""How many runs with slow requests a frontend gets for each random run."""
 SHRINKING_SECONDS = 20
 SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
 
@@ -178,10 +189,26 @@ def play_random(seed: int, programs: Programs) -> Trial:
     focus = dice.choice(FOCUSES)
     layout = draw_layout(dice, focus)
     trial = Trial(programs, layout, kills=False)
-    drawer = Drawer(dice, Player(layout, trial.roles), draw_mix(dice, focus, layout))
+    mix = draw_mix(dice, focus, layout)
+    drawer = Drawer(dice, Player(layout, trial.roles), mix, cuts_links=True)
     with trial.judging(drawer.player, lambda: drawer.script):
         trial.cast.form()
         drawer.play()
+    return trial
+
+
+def play_slow(seed: int, programs: Programs) -> Trial:
+    """Draw and play a run with slow requests."""
+    dice = Dice(seed)
+    layout = draw_slow_layout(dice)
+    trial = Trial(programs, layout, kills=False)
+    stage = Stage(layout, trial.roles)
+    with trial.judging(stage.player, lambda: stage.script):
+        trial.cast.form()
+        try:
+            SlowRequests(dice, stage).play()
+        except StageError as error:
+            trial.remark = f"the run ended early: {error}"
     return trial
 
 
@@ -209,9 +236,15 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
     return trial
 
 
-def default_plays(seed: int = 0, count: int = RANDOM_RUNS) -> dict[str, Play]:
-    """Return the arranged races and some random runs, by their names."""
-    plays: dict[str, Play] = {name: partial(play_race, race) for name, race in RACES.items()}
+def default_plays(
+    seed: int = 0, count: int = RANDOM_RUNS, role: str | None = None
+) -> dict[str, Play]:
+    """Return the arranged races and some random runs, by their names. A role may have more."""
+    races = {**RACES, **OWN_RACES.get(role, {})}
+    plays: dict[str, Play] = {name: partial(play_race, race) for name, race in races.items()}
+    if role == "frontend":
+        for each in range(seed, seed + SLOW_RUNS_EACH * count):
+            plays[f"slow-{each}"] = partial(play_slow, each)
     for each in range(seed, seed + count):
         plays[f"random-{each}"] = partial(play_random, each)
     return plays

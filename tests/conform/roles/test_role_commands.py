@@ -12,10 +12,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
+from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
 from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
-from malachi_model.checker.conform.roles.trials import RANDOM_RUNS
+from malachi_model.checker.conform.roles.trials import RANDOM_RUNS, SLOW_RUNS_EACH
+from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
 from malachi_model.checker.support.exits import Exit
 from tests.support.roles import PLAYS, ROLES, programs_of
@@ -51,6 +53,8 @@ def test_the_manual_has_valid_lines_and_the_number_of_runs():
     validator_of("Input").validate(event)
     validator_of("Output").validate(answer)
     assert f"{len(RACES)} arranged races and {RANDOM_RUNS} random runs" in PAGE
+    assert f"A vnode gets {len(VNODE_RACES)} more races" in PAGE
+    assert f"{len(FRONTEND_RACES)} more races, and {SLOW_RUNS_EACH * RANDOM_RUNS} runs" in PAGE
 
 
 def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path):

@@ -45,9 +45,9 @@ def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):
 def test_the_reference_passes_and_reaches_every_race(role, tmp_path):
     programs = programs_of(role, tmp_path)
 
-    trials = {name: play(programs) for name, play in PLAYS.items()}
+    played = {name: play(programs) for name, play in trials.default_plays(role=role).items()}
 
-    assert [name for name, trial in trials.items() if trial.failure or trial.remark] == []
+    assert [name for name, trial in played.items() if trial.failure or trial.remark] == []
 
 
 # Correct roles that make other choices.
@@ -169,6 +169,15 @@ def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path)
     assert "is not suspected" in failure.harm
 
 
+def test_a_vnode_that_places_each_head_by_the_default_policy_is_noticed(tmp_path):
+    def heedless(node, event):
+        return vnode.step(replace(node, settings=replace(node.settings, policies=Map())), event)
+
+    failure = first_failure(programs_of("vnode", tmp_path, heedless), ["heads-under-each-policy"])
+
+    assert "TGT-23" in failure.rule
+
+
 def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_path):
     def hasty(node, event):
         asked = getattr(event, "message", None)
@@ -233,9 +242,17 @@ def test_an_invented_answer_of_any_kind_is_a_failure_and_no_error(result, tmp_pa
         assert first_failure(programs, ["every-operation"]) is not None, operation
 
 
-@pytest.mark.parametrize("role", ["frontend", "coordinator"])
-def test_a_silent_role_breaks_a_promise_of_service(role, tmp_path):
-    programs = programs_of(role, tmp_path, lambda node, _: (node, ()))
+def test_a_silent_frontend_breaks_the_clause_of_a_new_request(tmp_path):
+    programs = programs_of("frontend", tmp_path, lambda node, _: (node, ()))
+
+    failure = first_failure(programs, ["idle-head"])
+
+    assert failure.rule == "TGT-35 to TGT-37"
+    assert "it sends nothing" in failure.details
+
+
+def test_a_silent_coordinator_breaks_a_promise_of_service(tmp_path):
+    programs = programs_of("coordinator", tmp_path, lambda node, _: (node, ()))
 
     failure = first_failure(programs, ["idle-head"])
 

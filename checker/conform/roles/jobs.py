@@ -1,0 +1,365 @@
+"""Judges a frontend by its jobs: the states that the clauses allow each after the same events.
+
+A frontend has more choices than a store, and not each shows at once. So a request has a list of
+possible jobs. An event takes each of them one step on, in every way that the free choices allow,
+and those stay that explain what the program sends. The program fails when none is left.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform.roles.evidence import Evidence
+from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.programs import event_text
+from malachi_model.checker.conform.roles.shadows import cause_of, comparison
+from malachi_model.checker.model.network.definitions import retired_heads
+from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
+from malachi_model.checker.model.network.wording import envelope_text
+from malachi_model.reference.target import frontend
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Delivery, Start, Tick
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.jobs import Job, close
+from malachi_model.reference.target.ring import routed
+from malachi_model.reference.target.values import Address, Log, RequestId, Ring, Settings, Topic
+from malachi_model.spec.replies import InvalidArgument
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Response
+"""The messages that a job may send for the first time only when they are due."""
+TRIES_EACH = 2
+"""A job that has sent one message at so many ticks for each possible receiver has tried all."""
+
+
+class Outcome(NamedTuple):
+    """One way in which a job may take a step."""
+
+    job: Job | None
+    """None if it has ended."""
+    due: m.Sends
+    suspects: frozenset[Broker] = frozenset()
+    """After a tick, the brokers that new heads have to avoid."""
+
+
+@dataclass(slots=True)
+class Progress:
+    """What the events and the program's messages show of a request that is not yet answered."""
+
+    operation: m.Operation
+    jobs: list[Job] = field(default_factory=list)
+    """The states that its job may have."""
+    views: list[Topic] = field(default_factory=list)
+    under_way: set[m.Send] = field(default_factory=set)
+    """What it has sent since the last tick, and need not repeat before the next."""
+    tried_at: dict[m.Message, set[int]] = field(default_factory=dict)
+    """The ticks at which it has sent a message that is due to any of several stores."""
+
+
+class JobShadows(Evidence):
+    """Demands of each job what its clause demands, beside the evidence for each message."""
+
+    def __init__(self, name: Address, exchange: Exchange) -> None:
+        super().__init__(name, exchange)
+        self.taken: dict[Address, int] = {}
+        self.requests: dict[RequestId, Progress] = {}
+        self.messages: set[m.Message] = set()
+        """What it has sent in earlier steps, to whomever."""
+        self.joined: Ring = frozenset()
+        """The vnodes that it has to know."""
+        self.heard_of: Ring = frozenset()
+        """The vnodes that it may know."""
+        self.ticks = 0
+        self.detected: frozenset[Broker] = frozenset()
+        """The suspects of the last tick."""
+        self.suspects: frozenset[Broker] = frozenset()
+        """The brokers that it has to suspect."""
+        self.doubted_at: dict[Broker, int] = {}
+        """The last tick at which it had a reason to suspect a broker."""
+
+    def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
+        """Return the node as it is, and what the program sends. Raises ClauseError."""
+        _, sends = super().step(node, event)
+        new = [each for each in sends if _normal(each.message) not in self.messages]
+        addressed = self._addressed_by(event)
+        for send in new:
+            self._check_aside(event, send, addressed)
+        for request, progress in self.requests.items():
+            progress.under_way.update(it for it in sends if _request_of(it) == request)
+        suspects = self.suspects
+        for request in addressed:
+            suspects |= self._follow(node.settings, request, event, sends, new)
+        self.suspects = suspects
+        self.messages.update(_normal(each.message) for each in new)
+        return node, sends
+
+    def _addressed_by(self, event: Event) -> list[RequestId]:
+        """Note what an event tells the node as a whole, and return the requests that it is for."""
+        for progress in self.requests.values():
+            waited_for = [job.segment for job in progress.jobs if job.segment is not None]
+            self.doubted_at.update((it.primary.broker, self.ticks) for it in waited_for)
+        match cause_of(event):
+            case Start():
+                self.requests, self.joined, self.suspects = {}, frozenset(), frozenset()
+                return []
+            case Tick(_, suspects):
+                self.ticks += 1
+                self.detected = self.suspects = suspects
+                self.doubted_at.update(dict.fromkeys(suspects, self.ticks))
+                for progress in self.requests.values():
+                    progress.under_way.clear()
+                return list(self.requests)
+            case m.Fenced():
+                return list(self.requests)
+            case m.Request(request, operation):
+                if request.number <= self.taken.get(request.client, request.number - 1):
+                    return []
+                self.taken[request.client] = request.number
+                self.requests[request] = Progress(operation)
+                return [request]
+            case reply:
+                assert isinstance(reply, frontend.Reply)
+                return self._addressed_by_reply(reply)
+
+    def _addressed_by_reply(self, reply: frontend.Reply) -> list[RequestId]:
+        if isinstance(reply, m.Moved):
+            self.heard_of |= reply.ring
+        if reply.request is None or reply.request not in self.requests:
+            return []
+        progress = self.requests[reply.request]
+        if isinstance(reply, m.Moved):
+            self.joined |= reply.ring
+        if isinstance(reply, m.View) and reply.topic not in progress.views:
+            progress.views.append(reply.topic)
+        if isinstance(reply, m.View | m.Moved | m.Decided):
+            answered = {it for it in progress.under_way if isinstance(it.message, m.Routed)}
+            progress.under_way -= answered
+        return [reply.request]
+
+    def _check_aside(self, event: Event, send: m.Send, addressed: list[RequestId]) -> None:
+        """Judge what no job's step explains in a new message."""
+        request, message = _request_of(send), send.message
+        if request is None or isinstance(message, m.RecordSeal):
+            return
+        if request not in self.requests:
+            clause, flaw = "TGT-35", "is for a request that has no job"
+        elif isinstance(message, DECISIVE) and request not in addressed:
+            clause, flaw = "TGT-37", "follows from no reply to its own request"
+        elif isinstance(message, m.OpenSegment) and not all(map(self._may_doubt, message.suspects)):
+            clause, flaw = "TGT-45", "suspects a broker without a recent reason"
+        else:
+            return
+        harm = f"at {event_text(event)}, {self.name} sends a message that {flaw}"
+        raise ClauseError(clause, harm, [f"forbidden: {envelope_text(self.name, *send)}"])
+
+    def _may_doubt(self, broker: Broker) -> bool:
+        return broker in self.doubted_at and self.ticks - self.doubted_at[broker] <= RECOVERY_ROUNDS
+
+    def _follow(
+        self,
+        settings: Settings,
+        request: RequestId,
+        event: Event,
+        sends: m.Sends,
+        new: list[m.Send],
+    ) -> frozenset[Broker]:
+        """Keep the jobs of a request that explain a step, and return whom they all suspect."""
+        progress = self.requests[request]
+        own = [it for it in new if _request_of(it) == request and isinstance(it.message, DECISIVE)]
+        outcomes = list(self._outcomes(settings, request, event, sends))
+        kept = [
+            each
+            for each in outcomes
+            if not _undue(own, each) and not self._missing(settings, request, each, sends)
+        ]
+        if not kept:
+            missing = self._missing(settings, request, outcomes[0], sends)
+            raise self._wrong_answer(request, event, sends, missing, _undue(own, outcomes[0]))
+        progress.jobs = []
+        for each in kept:
+            if each.job is not None and each.job not in progress.jobs:
+                progress.jobs.append(each.job)
+            for send in each.due:
+                if isinstance(send.message, m.ToStore) and send in sends:
+                    progress.under_way.add(send)
+                    progress.tried_at.setdefault(_normal(send.message), set()).add(self.ticks)
+        if not progress.jobs:
+            del self.requests[request]
+        return frozenset.intersection(*(each.suspects for each in kept))
+
+    def _outcomes(
+        self,
+        settings: Settings,
+        request: RequestId,
+        event: Event,
+        sends: m.Sends,
+    ) -> Iterator[Outcome]:
+        """Yield the steps that a request's job may take. The rules name the first."""
+        progress, cause = self.requests[request], cause_of(event)
+        node = Frontend(settings, joined=self.joined, suspects=self.suspects)
+        fenced = {it.segment.id for _, it in sends if isinstance(it, m.Fence)}
+        reaches_a_store = any(isinstance(it, m.Fence | m.Append) for _, it in sends)
+        jobs: list[Job | None] = [*progress.jobs] or [None]  # A new request has no job yet.
+        for job in jobs:
+            outcome = _take_step(node, request, job, event)
+            yield outcome
+            if reaches_a_store:
+                yield from self._with_kept_views(node, outcome, fenced)
+            if job is not None and isinstance(cause, m.View):
+                yield from _with_view(node, job, cause.topic, fenced)
+                # A view that another has overtaken may be ignored, or replaced by that one.
+                for view in progress.views:
+                    if _is_newer(view, cause.topic):
+                        yield Outcome(job, ())
+                        yield from _with_view(node, job, view, fenced)
+            if job is not None and isinstance(cause, m.Served):
+                for head in fenced:
+                    yield _take_step(node, request, replace(job, given_up=head), event)
+
+    def _with_kept_views(
+        self, node: Frontend, asking: Outcome, fenced: set[SegmentId]
+    ) -> Iterator[Outcome]:
+        """Yield the steps of a produce that takes an earlier view instead of asking for a head."""
+        names = [it.topic for _, it in asking.due if isinstance(it, m.OpenSegment)]
+        for view in self.topics:
+            if asking.job is not None and view.name in names:
+                for each in _with_view(node, asking.job, view, fenced):
+                    yield each._replace(suspects=asking.suspects)
+
+    def _missing(
+        self, settings: Settings, request: RequestId, outcome: Outcome, sends: m.Sends
+    ) -> list[m.Send]:
+        """Return the due messages that are neither sent nor under way, up to the free choices."""
+        progress = self.requests[request]
+        sent = progress.under_way.union(sends)
+        sealed = {
+            it.segment_id
+            for _, it in sent
+            if isinstance(it, m.RecordSeal) and it.request == request
+        }
+        missing = []
+        for due in outcome.due:
+            message = due.message
+            if isinstance(message, m.Fence | m.SendTail) and message.segment.id in sealed:
+                continue
+            if isinstance(message, m.Routed):
+                is_sent = any(self._asks_the_same(settings, each, message) for each in sent)
+            elif isinstance(message, m.Fence):
+                is_sent = due in sent
+            else:
+                receivers = {to for to, it in outcome.due if it == message}
+                is_sent = any(to in receivers and _does_for(it, message) for to, it in sent)
+                tries = len(progress.tried_at.get(_normal(message), ()))
+                if tries >= TRIES_EACH * len(receivers) and due.to not in self.detected:
+                    is_sent &= any(to == due.to and _does_for(it, message) for to, it in self.sent)
+            if not is_sent:
+                missing.append(due)
+        return missing
+
+    def _asks_the_same(self, settings: Settings, send: m.Send, due: m.Routed) -> bool:
+        """Whether a message is the one that is due, for the owner in a ring that it may have."""
+        if not _does_for(send.message, due):
+            return False
+        ring = settings.first_ring | self.joined
+        rings = [ring, *(ring | {vnode} for vnode in self.heard_of - ring)]
+        return any(routed(settings, each, due).to == send.to for each in rings)
+
+    def _wrong_answer(
+        self,
+        request: RequestId,
+        event: Event,
+        sends: m.Sends,
+        missing: list[m.Send],
+        undue: list[m.Send],
+    ) -> ClauseError:
+        details = comparison(self.name, sends, missing, undue, sends)
+        clauses = _clauses(cause_of(event), self.requests[request].operation)
+        harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
+        return ClauseError(clauses, harm, details)
+
+
+def _take_step(node: Frontend, request: RequestId, job: Job | None, event: Any) -> Outcome:  # noqa: ANN401 - of this role
+    """Take the step that the rules name, at a frontend that has no other job."""
+    jobs = node.jobs if job is None else node.jobs.set(request, job)
+    after, due = frontend.step(replace(node, jobs=jobs), event)
+    return Outcome(after.jobs.get(request), due, after.suspects)
+
+
+def _with_view(node: Frontend, job: Job, view: Topic, fenced: set[SegmentId]) -> Iterator[Outcome]:
+    """Yield the steps with a view: a job may give a head up early, and close any retired one."""
+    arrival = Delivery("", m.View(job.request, view), 0)
+    yield _take_step(node, job.request, job, arrival)
+    if isinstance(job.operation, m.Produce | m.Consume):
+        for head_id in fenced:
+            yield _take_step(node, job.request, replace(job, given_up=head_id), arrival)
+    elif isinstance(job.operation, m.TopicCommand):
+        for head in retired_heads(view):
+            wait = close(job, head)
+            yield Outcome(wait.job, wait.to_stores)
+
+
+def _is_newer(view: Topic, other: Topic) -> bool:
+    """Whether a view shows a command, a segment, a seal or an expiry that another lacks."""
+
+    def age(log: Log) -> tuple[int, bool, int]:
+        return log.next_seq, log.head is None, -len(log.segments)
+
+    return view.version > other.version or any(
+        age(log) > age(other.logs.get(range_id, Log())) for range_id, log in view.logs.items()
+    )
+
+
+def _request_of(send: m.Send) -> RequestId | None:
+    return getattr(send.message, "request", None)
+
+
+def _normal(message: m.Message) -> m.Message:
+    """Return a message without the fields in which two of the same meaning may differ."""
+    match message:
+        case m.Read():
+            return replace(message, max_records=1)
+        case m.Response(request, InvalidArgument()):
+            return m.Response(request, InvalidArgument("", ""))
+        case _:
+            return message
+
+
+def _does_for(message: m.Message, due: m.Message) -> bool:
+    """Whether a message is the one that is due, up to the free choices."""
+    match message, due:
+        case m.OpenSegment() as got, m.OpenSegment() as wanted:
+            return got == replace(wanted, suspects=wanted.suspects | got.suspects)
+        case m.RecordSeal() as seal, m.RecordSeal(request, segment_id):
+            # Any end will do for which it has the evidence.
+            return (seal.request, seal.segment_id) == (request, segment_id)
+        case m.Read() as read, m.Read(max_records=most) if read.max_records > most:
+            return False
+        case _:
+            return _normal(message) == _normal(due)
+
+
+def _undue(new: list[m.Send], outcome: Outcome) -> list[m.Send]:
+    return [it for it in new if not any(_does_for(it.message, due) for _, due in outcome.due)]
+
+
+def _clauses(cause: object, operation: m.Operation) -> str:
+    """Name the clauses that decide a job's step."""
+    by_event: dict[type, str] = {
+        Tick: "TGT-45",
+        m.Request: "TGT-35 to TGT-37",
+        m.Fenced: "TGT-18, TGT-19",
+        m.Stored: "TGT-37, TGT-38",
+        m.Absent: "TGT-37, TGT-39",
+        m.Served: "TGT-37, TGT-42",
+    }
+    with_a_view: dict[type, str] = {
+        m.Produce: "TGT-38, TGT-39, TGT-45",
+        m.Consume: "TGT-40, TGT-41, TGT-45",
+        m.Roll: "TGT-44",
+        m.Describe: "TGT-21",
+    }
+    if isinstance(cause, m.View):
+        return with_a_view.get(type(operation), "TGT-43")
+    return by_event.get(type(cause), "TGT-37")

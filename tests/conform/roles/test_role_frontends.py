@@ -1,0 +1,204 @@
+"""A frontend is held to each of its clauses, and to none of the reference's free choices."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
+from malachi_model.checker.model.network.definitions import retired_heads
+from malachi_model.reference.target import closing, frontend, jobs
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Tick
+from malachi_model.spec.maps import Map
+from tests.support.roles import FRONTEND_PLAYS, first_failure, programs_of
+
+
+def message_of(event):
+    return getattr(event, "message", None)
+
+
+def job_for(node, event):
+    return node.jobs.get(getattr(message_of(event), "request", None))
+
+
+def with_jobs(node, change):
+    return replace(node, jobs=Map((request, change(job)) for request, job in node.jobs.items()))
+
+
+# Mistakes.
+
+
+def takes_a_reply_of_any_segment(node, event):
+    job, reply = job_for(node, event), message_of(event)
+    if isinstance(reply, m.Absent) and job and job.segment:
+        event = replace(event, message=replace(reply, segment_id=job.segment.id))
+    return frontend.step(node, event)
+
+
+def counts_silence_anew_at_each_retry(node, event):
+    after, sends = frontend.step(node, event)
+    if any(isinstance(message, m.Append | m.Read) for _, message in sends):
+        after = with_jobs(after, lambda job: replace(job, silence=0))
+    return after, sends
+
+
+def reads_a_retired_head(node, event):
+    after, sends = frontend.step(node, event)
+    job = job_for(after, event)
+    if isinstance(message_of(event), m.View) and job and job.page and job.closing:
+        head = job.closing.segment
+        if head.id != job.given_up:
+            read = m.Read(job.request, head, job.page.cursor.offset, job.operation.max_records)
+            turned = after.jobs.set(job.request, jobs.turn_to(job, head))
+            return replace(after, jobs=turned), (m.Send(head.primary.broker, read),)
+    return after, sends
+
+
+def never_stops_suspecting(node, event):
+    after, sends = frontend.step(node, event)
+    return replace(after, suspects=after.suspects | node.suspects), sends
+
+
+def keeps_only_the_last_ring(node, event):
+    is_redirect = isinstance(message_of(event), m.Moved)
+    return frontend.step(replace(node, joined=frozenset()) if is_redirect else node, event)
+
+
+def locates_only_at_the_primary(node, event):
+    after, sends = frontend.step(node, event)
+    return after, tuple(
+        m.Send(to, message)
+        for to, message in sends
+        if not isinstance(message, m.Locate) or to == message.segment.primary.broker
+    )
+
+
+def never_times_out(node, event):
+    return frontend.step(with_jobs(node, lambda job: replace(job, ticks=0)), event)
+
+
+@pytest.mark.parametrize(
+    ("step", "race", "clause"),
+    [
+        (takes_a_reply_of_any_segment, "refusals-of-an-earlier-segment", "TGT-39"),
+        (counts_silence_anew_at_each_retry, "primary-that-stays-cut-off", "TGT-45"),
+        (reads_a_retired_head, "unfinished-merge", "TGT-41"),
+        (never_stops_suspecting, "suspicion-that-ends", "TGT-45"),
+        (keeps_only_the_last_ring, "overtaken-redirect", "TGT-37"),
+        (locates_only_at_the_primary, "stores-that-never-answer", "TGT-39"),
+        (never_times_out, "requests-that-time-out", "TGT-45"),
+    ],
+)
+def test_a_mistake_breaks_its_clause_in_a_race_of_the_default_test(step, race, clause, tmp_path):
+    failure = first_failure(programs_of("frontend", tmp_path, step), [race])
+
+    assert clause in failure.rule.split(", ")
+
+
+# Other free choices.
+
+
+def gives_heads_up_at_once(node, event):
+    return frontend.step(replace(node, settings=replace(node.settings, patience=1)), event)
+
+
+def keeps_views_for_two_ticks(node, event):
+    after, sends = frontend.step(node, event)
+    if isinstance(event, Tick) and event.now // 10 % 2:
+        after = replace(after, views=node.views)
+    return after, sends
+
+
+def repeats_its_messages_to_stores_at_each_tick(node, event):
+    after, sends = frontend.step(node, event)
+    if isinstance(event, Tick):
+        for job in after.jobs.values():
+            if job.closing:
+                sends += closing.fences(job.closing.segment) + closing.write_backs(job.closing)
+            if isinstance(job.operation, m.Produce) and job.segment and not job.segment.seal:
+                append = m.Append(job.request, job.segment, job.operation.records)
+                sends += (m.Send(job.segment.primary.broker, append),)
+    return after, sends
+
+
+def ignores_an_overtaken_view(node, event):
+    job, view = job_for(node, event), message_of(event)
+    if isinstance(view, m.View) and job and job.view and view.topic.version < job.view.version:
+        return node, ()
+    return frontend.step(node, event)
+
+
+def learns_from_each_redirect(node, event):
+    if isinstance(message_of(event), m.Moved):
+        node = replace(node, joined=node.joined | event.message.ring)
+    return frontend.step(node, event)
+
+
+def closes_the_last_retired_head_first(node, event):
+    job, view = job_for(node, event), message_of(event)
+    is_command = job and isinstance(job.operation, m.TopicCommand)
+    if is_command and isinstance(view, m.View) and (heads := retired_heads(view.topic)):
+        wait = jobs.close(job, max(heads, key=lambda head: head.id))
+        return replace(node, jobs=node.jobs.set(job.request, wait.job)), wait.to_stores
+    return frontend.step(node, event)
+
+
+def reads_one_record_at_a_time(node, event):
+    after, sends = frontend.step(node, event)
+    return after, tuple(
+        m.Send(to, replace(message, max_records=1) if isinstance(message, m.Read) else message)
+        for to, message in sends
+    )
+
+
+def asks_one_longer_copy_at_a_time(node, event):
+    after, sends = frontend.step(node, event)
+    turn = max((job.ticks for job in after.jobs.values()), default=0)
+    sources = {}
+    for to, message in sends:
+        if isinstance(message, m.SendTail):
+            sources.setdefault(message, []).append(to)
+    tails = (m.Send(each[turn % len(each)], message) for message, each in sources.items())
+    return after, (*(each for each in sends if each.message not in sources), *tails)
+
+
+CHOICES = (
+    gives_heads_up_at_once,
+    keeps_views_for_two_ticks,
+    repeats_its_messages_to_stores_at_each_tick,
+    ignores_an_overtaken_view,
+    learns_from_each_redirect,
+    closes_the_last_retired_head_first,
+    reads_one_record_at_a_time,
+    asks_one_longer_copy_at_a_time,
+)
+FEW = (
+    "primary-that-stays-cut-off",
+    "split-and-expiry-under-a-reader",
+    "tails-that-never-arrive",
+    "unfinished-merge",
+    "slow-0",
+)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(FEW, id="few", marks=pytest.mark.slow),
+        pytest.param(FRONTEND_PLAYS, id="all", marks=pytest.mark.long),
+    ],
+)
+@pytest.mark.parametrize("step", CHOICES)
+def test_a_frontend_that_makes_other_free_choices_passes(step, names, tmp_path):
+    failure = first_failure(programs_of("frontend", tmp_path, step), names)
+
+    assert failure is None, "\n".join(failure.lines())
+
+
+@pytest.mark.slow
+def test_the_reference_reaches_each_race_of_a_frontend(tmp_path):
+    programs = programs_of("frontend", tmp_path)
+
+    trials = {name: FRONTEND_PLAYS[name](programs) for name in FRONTEND_RACES}
+
+    assert [name for name, trial in trials.items() if trial.failure or trial.remark] == []
