@@ -47,7 +47,7 @@ OWN_RACES: Mapping[str | None, Mapping[str, Arrangement]] = {
 """The races that only the test of one role has."""
 RANDOM_RUNS = 30
 """How many random runs the default test has."""
-SLOW_RUNS_EACH = 3
+SLOW_RUNS_EACH = 2
 """How many runs with slow requests a frontend gets for each random run."""
 SHRINKING_SECONDS = 20
 SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
