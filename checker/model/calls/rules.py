@@ -94,6 +94,7 @@ A replacement that is a function receives the original function as its first arg
 RangeIds = tuple[RangeId, ...]
 Copies = Map[Broker, Log]
 Appending = tuple[Copies, Appended | Sealed | Failed]
+Exchange = Callable[[View, View, Command, Millis], tuple[View, View, CommandReply]]
 Recording = Callable[
     [Frontend, Roll, Offset, ByteSize, Millis, CommandFun], tuple[Frontend, Ok | Refusal]
 ]
@@ -106,8 +107,11 @@ or repair.
 
 
 def command_in_authoritative(view: View, request: Command) -> tuple[View, CommandReply]:
-    """[RNG-42] Apply a command at the control plane, in the mode `authoritative`."""
-    return vnodes.command(view, request, NOW)
+    """[RNG-42] Apply a command at the control plane, in the mode `authoritative`.
+
+    The control plane holds its own view, as a node in the mode `memory` does (RNG-41).
+    """
+    return commanding.in_memory(view, request, NOW)
 
 
 def command_in_raft(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -488,6 +492,18 @@ class Rules(Calls):
         recover = self._with_wrappers("recover", partial(calling.recover, calls=self))
         recovered: Frontend = recover(front, ends)
         return recovered
+
+    @property
+    def whole_mode(self) -> Exchange | None:
+        """[RNG-42, RNG-43] The reference's function that does both `command` and `bring`.
+
+        None if a defect or a repair has replaced one of the two.
+        """
+        if self.command is command_in_raft and self.bring is view_with_own_command:
+            return commanding.raft
+        if self.command is command_in_authoritative and self.bring is newest_view:
+            return commanding.authoritative
+        return None
 
     def _install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """Install a snapshot without wrappers; if `is_told_again`, resend replayed commands."""

@@ -423,12 +423,21 @@ class Cluster:
             self.emit(Replied(command, failure, held, held, False))
             return held, failure
         version = self.version_for(command)
-        reply = self.apply(command, self.name)
+        came, reply = self._exchange(held, command)
         if self.injects_fault("duplicates", f"{tag} is duplicated"):
             self.later(command_lands, command, version)
-        came = self.rules.bring(self.control, held, command, reply)
         self.emit(Replied(command, reply, held, came, True))
         return came, reply
+
+    def _exchange(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Apply a command whose reply arrives, and return the frontend's new view and the reply."""
+        if (whole_mode := self.rules.whole_mode) is None:
+            reply = self.apply(command, self.name)
+            return self.rules.bring(self.control, held, command, reply), reply
+        after, came, reply = whole_mode(self.control, held, command, NOW)
+        self._take_effect(command, self.name, after, reply)
+        # The control plane's own view comes with the opening time that it has just got.
+        return (self.control if came is after and not self.rules.is_raft else came), reply
 
     def version_for(self, command: Command) -> int:
         """[REP-22] Return the topic's version for an operator's command, and 0 for any other."""
@@ -438,8 +447,13 @@ class Cluster:
 
     def apply(self, command: Command, caller: str = "") -> CommandReply:
         """Apply a command at the control plane, report its effects, and return the reply."""
+        after, reply = self.rules.command(self.control, command)
+        self._take_effect(command, caller, after, reply)
+        return reply
+
+    def _take_effect(self, command: Command, caller: str, after: View, reply: CommandReply) -> None:
+        """Make `after` the control plane's state after a command, and report the effects."""
         before = self.control
-        after, reply = self.rules.command(before, command)
         if after is not before and isinstance(command, commands.RegisterSegment):
             after = with_opening_time(after, command.segment_id, self.surroundings.now)
         if self.rules.count_version and isinstance(command, repairs.OF_OPERATORS):
@@ -450,7 +464,6 @@ class Cluster:
         self.adopt_applied(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
             self._report_effects(command, before, caller)
-        return reply
 
     def adopt_applied(self, applied: Applied) -> None:
         """Set the control plane to its state after a command, and emit the command's event."""
