@@ -45,6 +45,7 @@ Event = Literal[
     "a call",  # of one frontend, with all that it tells the control plane
     "an unanswered call",
     "a call to produce",
+    "a request",  # that a frontend only passes on to the control plane
     "a commit",
     "a heal",
     "news of brokers",

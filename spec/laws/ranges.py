@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import pairwise
 
-from malachi_model.spec.commands import CommitOffset
+from malachi_model.spec.commands import Command, CommitOffset
 from malachi_model.spec.premises import after, everywhere, where
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.truth import (
@@ -168,6 +168,16 @@ def only_a_sealed_segment_is_removed(before: Catalog, after: Catalog) -> bool:
         or segment.range_id not in now.ranges
         for segment_id, segment in held.segments.items()
     )
+
+
+@after("a request")
+@everywhere
+def a_request_is_answered_by_the_control_plane(request: Command, asked: Asked) -> bool:
+    """[RNG-39] A call sends its one command whatever the view shows, and returns the reply. (S21)
+
+    This holds for a split and a merge too (RNG-14).
+    """
+    return asked.heard == ((request, asked.reply),)
 
 
 @after("a commit")

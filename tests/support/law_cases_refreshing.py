@@ -225,6 +225,16 @@ def of_commands() -> Iterator[Case]:
         holds=[(bare, refused, bare), (bare, done, changed)],
         broken=[(bare, refused, changed)],
     )
+    yield from tell(
+        ranges.a_request_is_answered_by_the_control_plane,
+        holds=[(commit, done), (commit, refused)],
+        broken=[
+            (commit, Asked((), Ok())),
+            (commit, replace(refused, reply=Ok())),
+            (commit, replace(done, heard=done.heard * 2)),
+            (replace(commit, group=Group("h")), done),
+        ],
+    )
     alive = replace(NOTHING, ranges=Map({HERE: Range(Position(0), Position(4), 4)}))
     stands, other = Map({KEY: POSITIONS}), Map({KEY: Map({HERE: Cursor(0, Offset(0))})})
     yield from tell(

@@ -181,6 +181,14 @@ def first_commit_stays(original: Answering, view: View, request: Command) -> Ans
     return (view if (request.group, request.topic) in held else now), reply
 
 
+@defect("D163", "commit_offset", "journal", 1, "a_request_is_answered_by_the_control_plane")
+def commit_always_ok(
+    original: Callable[..., Commanded], front: Frontend, *given: object
+) -> Commanded:
+    """[RNG-39] A frontend answers ok to a commit, whatever the control plane said."""
+    return original(front, *given)[0], Ok()
+
+
 def is_first_parent_ready(
     _: object, parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]
 ) -> bool:

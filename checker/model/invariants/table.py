@@ -36,7 +36,16 @@ from malachi_model.checker.model.invariants.subjects import (
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of, route
 from malachi_model.spec import ideal, replies
-from malachi_model.spec.commands import CommitOffset, SetSegmentReplicas
+from malachi_model.spec.commands import (
+    BindTopicPolicy,
+    Command,
+    CommitOffset,
+    CreateTopic,
+    DeleteSegment,
+    MergeRanges,
+    SetSegmentReplicas,
+    SplitRange,
+)
 from malachi_model.spec.ideal import Queue
 from malachi_model.spec.premises import Event
 from malachi_model.spec.truth import (
@@ -124,6 +133,15 @@ def _is_refused(it: Subject) -> bool:
 COMMANDING = tuple(name for name, call in CALLS.items() if "command" in call.effects)
 SEALING = ("record_fence", "record_seal")
 RESHAPING = ("split_range", "merge_ranges")
+REQUESTS: Mapping[str, Callable[..., Command]] = {
+    "create_topic": CreateTopic,
+    "split_range": SplitRange,
+    "merge_ranges": MergeRanges,
+    "delete_segment": DeleteSegment,
+    "commit_offset": CommitOffset,
+    "bind_topic_policy": BindTopicPolicy,
+}
+"""The calls that only pass a request on, each with the command that has the same arguments."""
 ALL_OR_NOTHING = frozenset({"produce_plan", *SEALING, *RESHAPING})
 """The calls that leave the frontend's view unchanged if refused (PRD-17, ROL-5, RNG-15)."""
 HEARING = ("adopt_offsets", "forget_sealed", "give_up")
@@ -167,6 +185,7 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a call": on(*COMMANDING, when=_all_or_none_answered),
     "an unanswered call": on(*unanswered_names(*COMMANDING), when=_all_or_none_answered),
     "a call to produce": on(*with_unanswered("produce", "produce_plan")),
+    "a request": on(*with_unanswered(*REQUESTS)),
     "a commit": on("commit_offset"),
     "a heal": on(*with_unanswered("apply_heal_reply")),
     "news of brokers": on(
@@ -341,6 +360,12 @@ def _commands_and_reply(it: Subject) -> Asked:
     return Asked(commands_in(event), event.reply, tuple(news))
 
 
+def _requested_command(it: Subject) -> Command:
+    """Return the command that the caller of one of `REQUESTS` asks for."""
+    call, args = it.event.call, it.event.args
+    return REQUESTS[call](*(args[name] for name in CALLS[call].arguments))
+
+
 def _listing_as_read(it: Subject) -> Listing:
     """Return the segments that a refresh read for the range, or raise NoValueError if it failed."""
     read = it.event.args["read"]
@@ -504,6 +529,7 @@ VALUES: Mapping[str, ArgumentSource] = {
     "heard": of_call(_batch_reply),
     "closing": of_range(_fence_reply),
     "asked: Asked": of_call(_commands_and_reply),
+    "request": of_call(_requested_command),
     "asked": from_argument("cursor"),
     "topic": from_argument("topic"),
     "commands": of_call(lambda it: tuple(it.event.args["commands"])),
