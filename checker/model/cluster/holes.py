@@ -339,11 +339,19 @@ def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
 
 @detects("stale-end", "steady-horizon")
 def unconfirmed_range_is_served(it: Unanswered, cluster: Cluster) -> bool:
-    """Return whether a frontend with a cached head still serves a range whose primary is silent.
+    """Return whether a frontend still serves a range whose primary is silent.
 
+    It has a cached head, or only the edge of its own seal, above which a later head has records.
     The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
     """
-    return it.range_id in cluster.front.heads and it.range_id not in cluster.front.unrecovered
+    front, range_id = cluster.front, it.range_id
+    if range_id in front.unrecovered:
+        return False
+    if range_id in front.heads:
+        return True
+    listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
+    logs = (log for each, _ in listed[-1:] for log in cluster.copies(each).values())
+    return range_id in front.offsets and any(log.end > front.offsets[range_id] for log in logs)
 
 
 @detects("uncommitted-read", "read-horizon")

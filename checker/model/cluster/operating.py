@@ -1,7 +1,7 @@
 """The script acts on topics, policies, group positions and brokers, and their lookups."""
 
 from collections.abc import Hashable, Iterator, Mapping
-from itertools import combinations
+from itertools import combinations, product
 
 from malachi_model.checker.model.cluster.cluster import (
     Cluster,
@@ -51,6 +51,7 @@ BROKERS = r"(b\d(?: b\d)*|nobody)"
 AT = r" at (?:start|\d+\.\d+)"
 POSITIONS = "|".join(rf"r\d+{of}{AT}(?:, r\d+{of}{AT})*" for of in ("(?: of t)?", " of u"))
 """The regex for a commit's positions in a script line. All of them are in one topic."""
+MOST_VNODES = 6
 
 
 def segment_named(name: str, seq: str, topic: str | None = None) -> SegmentId:
@@ -151,7 +152,8 @@ def create_again(cluster: Cluster, topic: TopicName) -> None:
 def _commit_lines(now: Situation) -> Lines:
     """Yield the lines that commit a position higher than all before, in one range or in all.
 
-    In a random run, every other commit goes on to the next source, at a lower offset.
+    In a random run, every other commit goes on to the next source, at a lower offset. There a
+    group may also stay where it is.
     """
     number = now.used.commits + 1
     source, offset = (number // 2, number % 2 + 1) if now.is_random_run else (0, number)
@@ -159,6 +161,20 @@ def _commit_lines(now: Situation) -> Lines:
     whole = (", ".join(at[each] for each in at if each.topic == it) for it in now.open_topics)
     for said in dict.fromkeys((*at.values(), *now.either((), whole))):
         yield from (f"F commits {said} for {group}" for group in now.either(GROUPS[:1], GROUPS))
+    yield from now.either((), _idle_commit_lines(now))
+
+
+def _idle_commit_lines(now: Situation) -> Lines:
+    """Yield the lines in which a group repeats its positions, or commits `start` if it has none."""
+    for topic, group in product(now.open_topics, GROUPS):
+        active = [each for each, _ in now.active if each.topic == topic]
+        listed = now.listed.committed.get((group, topic), Map())
+        positions = {it: listed[it] for it in active if it in listed} or {active[0]: START}
+        said = ", ".join(
+            f"{range_name(each)} at {f'{at.source}.{at.offset}' if isinstance(at, Cursor) else at}"
+            for each, at in positions.items()
+        )
+        yield f"F commits {said} for {group}"
 
 
 @act(f"F commits ({POSITIONS}) for ([gh])", "commit", _commit_lines, is_searched=True)
@@ -295,7 +311,7 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 
 
 def _migration_lines(now: Situation) -> Lines:
-    """Yield the lines that move a topic to a new vnode. A run adds at most one vnode."""
+    """Yield the lines that move a topic to a new vnode. It has to be a run's first new one."""
     count = len(now.control.ring)
     if count == len(now.setup.ring) and (now.is_random_run or count > 1):
         for topic in now.either(now.topics, sorted({TOPIC, *now.topics})):  # even if it is deleted
@@ -329,6 +345,21 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
         for topic, _ in () if stage == "moves" else vnodes.topics_moving(view, *new):
             applied = Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control)
             cluster.adopt_applied(applied)
+    cluster.report_disruption()
+    cluster.report(facts.Changed(is_known=False))
+
+
+def _join_lines(now: Situation) -> Lines:
+    """Yield the line that adds a vnode, while no topic migrates. A random run draws its token."""
+    if len(now.control.ring) < MOST_VNODES and not now.listed.migrating:
+        yield "a vnode joins at token 0"
+
+
+@act(r"a vnode joins at token (\d+)", "topic", _join_lines)
+def add_vnode(cluster: Cluster, token: str) -> None:
+    """[RNG-44] Add a vnode at any place of the ring, and move to it the topics that it owns."""
+    name = VnodeId(f"v{3 + len(cluster.control.ring)}")  # `move_topic` may have used v3
+    cluster.control = vnodes.split_vnode(cluster.control, name, int(token))
     cluster.report_disruption()
     cluster.report(facts.Changed(is_known=False))
 

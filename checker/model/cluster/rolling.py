@@ -7,7 +7,13 @@ from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, a
 from malachi_model.checker.model.cluster.producing import release
 from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
-from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named, segment_name
+from malachi_model.checker.model.cluster.state import (
+    OTHER,
+    TOPIC,
+    range_name,
+    range_named,
+    segment_name,
+)
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import coordinating, vnodes
@@ -111,7 +117,9 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
     if cluster.setup.is_today and len(cluster.control.ring) == 1:
         refresh_quietly(cluster)  # with one vnode, today's sweep sees only what its frontend lists
     name, limit, now = TopicName(topic or TOPIC), Millis(int(age or 0)), cluster.now
-    old = coordinating.age_rolls(vnodes.merged(cluster.control), {name: limit}, now)
+    # Beside a limit of age, the other topic has one too, which none of its heads has reached.
+    limits = dict.fromkeys((TOPIC, OTHER) if age else (), Millis(now + 1))
+    old = coordinating.age_rolls(vnodes.merged(cluster.control), limits | {name: limit}, now)
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
     cluster.report(facts.Swept(name, Millis(now - limit)))
     owed = cluster.front.rolling

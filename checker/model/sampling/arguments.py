@@ -13,8 +13,9 @@ from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.rolling import RANGE
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.situation import Situation
-from malachi_model.checker.model.cluster.state import BITS
+from malachi_model.checker.model.cluster.state import BITS, OTHER, TOPIC
 from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.reference.hashing import position_of
 
 ROUND_NUMBERS = (
     *(2**bits for bits in (2, 3, 4, 7, 8, 10, 15, 16, 31, 32, 53)),
@@ -96,6 +97,18 @@ def _batch(dice: Dice, now: Situation, offered: str) -> str:
     return now.new_records("".join(dice.pick(KEYS) for _ in range(count)))
 
 
+def _token(dice: Dice, now: Situation, _offered: str) -> str:
+    """Draw a free token of the ring: anywhere, or at or next to the hash of a topic."""
+    size = 1 << now.control.ring_bits
+    if dice.flip(0.5):
+        token = dice.pick(range(16)) * size // 16
+    else:
+        token = position_of(dice.pick((TOPIC, OTHER)).encode(), size) + dice.pick((-1, 0, 1))
+    while token in dict(now.control.ring):
+        token += 1
+    return str(token)
+
+
 def _policy(dice: Dice, _now: Situation, offered: str) -> str:
     return "undefined" if dice.flip(0.3) else offered
 
@@ -113,6 +126,7 @@ ARGUMENTS: Mapping[str, Callable[[Dice, Situation, str], str]] = {
     r"time passes(?: by \d+)?": _step,
     r"(?<=jumps by )-?\d+": _jump,
     r"offset \d+ in segment \d+": _start,
+    r"(?<=at token )\d+": _token,
     r"(?<=binds . to )(?:anywhere|undefined)": _policy,
     r"^(?:the consumer|consumer \d)": _unchanged,
 }

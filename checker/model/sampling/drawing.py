@@ -236,9 +236,22 @@ class Drawer:
         else:
             self._play_acts(dice.pick((8, 14, 20, MOST_ACTS)))
         self._deliver_all_messages()
+        self._play_last_acts()
+        player.finish()
+
+    def _play_last_acts(self) -> None:
+        """Play the acts that are rare in the mix, and that need what a run has built up."""
+        dice, player = self._dice, self._player
         if player.script.replicas > 1:
             self._stop_brokers()
-        player.finish()
+        if player.script.replicas > FEWEST_TO_LAG:
+            self._fail_over_with_few_answers()
+        for _ in range(dice.pick((1, 2, 3, 4)) if dice.flip(0.1) else 0):
+            self._run_at_once("add_vnode")
+        if dice.flip(0.2):  # one of these often asks for what the frontend's view already shows
+            name = self._draw_frontend()
+            for each in ("commit", "commit", dice.pick(("commit", "bind"))):
+                self._run_at_once(each, name)
 
     def _play_acts(self, count: int, name: str = "") -> None:
         """Draw some acts from the mix, for the frontend `name` or each for any frontend."""
@@ -268,6 +281,34 @@ class Drawer:
             self._run_at_once("stop")
         for _ in range(dice.pick(range(count + 1))):  # the audit first brings a majority back
             self._run_at_once("heal")
+
+    def _fail_over_with_few_answers(self) -> None:
+        """Stop a minority with the primary in it, and try failovers that lose ever fewer fences.
+
+        So a decision meets the fewest answers that it accepts. Only in a large replica set does a
+        majority of all replicas differ from one of those that are up.
+        """
+        dice, player, usual = self._dice, self._player, self._mix
+        if not player.broken and not player.situation().heads:
+            self._run_at_once("all_come_back")
+            self._make_changes("f1", [("produce",)])
+        if player.broken or not (heads := player.situation().heads):
+            return
+        segment_id, head = dice.pick(heads)
+        for broker in head.replica_set[: dice.pick((1, 2, 2))]:
+            now = player.situation()
+            if broker in now.live and 2 * (len(now.down) + 1) < player.script.replicas:
+                self._begin_act(f"{broker} stops at once")
+        name = self._draw_frontend()
+        for rate in (0.5, 0.35, 0.2):
+            if segment_id in dict(player.situation().heads):
+                troubled, faults = frozenset({"failover"}), frozenset({"fences"})
+                self._mix = usual._replace(
+                    troubled=troubled, faults=faults, fault_rate=rate, delay_rate=0, look_rate=0
+                )
+                self._begin_act("F fails over", name)
+                self._deliver_all_messages()
+        self._mix = usual
 
     # Sleep
 

@@ -224,3 +224,31 @@ def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
         == "stale-replay"
     )
     assert not played(*lines, rules=rules_with(frozenset({"no-replay"})), **cluster).broken
+
+
+@pytest.mark.parametrize("rules", [DOCUMENTED, REPAIRED], ids=["documented", "repaired"])
+def test_a_group_may_commit_its_start_and_repeat_its_positions(rules):
+    player = played("f1 commits r0 at 0.2 for g", rules=rules)
+    repeats = ("f2 commits r0 at 0.2 for g", "f2 commits r0 at start for h")
+
+    assert all(is_offered(each, player.situation()) for each in repeats)
+    assert not is_offered("f2 commits r0 at start for g", player.situation())
+    assert not broken_at_the_end("f1 commits r0 at 0.2 for g", *repeats, rules=rules)
+
+
+def test_vnodes_join_anywhere_and_the_records_stay():
+    joins = [f"a vnode joins at token {each}" for each in (2**32 - 1, 7, 2**31)]
+    player = played("f1 produces a0 at once", *joins)
+    player.finish()
+
+    assert len({name for _, name in player.control.ring}) == 4
+    assert not player.broken
+
+
+def test_the_edge_of_an_own_seal_beside_a_mute_primary_is_the_known_stale_end():
+    lines = ("f2 produces a0", "f2 rolls at once", "f1 refreshes at once", "f1 produces b0 at once")
+    lines += ("f2 refreshes at once, but the primary of r0 is mute",)
+    player = played(*lines, "the consumer reads through f2")
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert "stale-end" in player.history.holes
