@@ -38,7 +38,7 @@ def broken_invariant(copy: Checkout, *command: str) -> str:
     for each in report.get("scopes", [report]):
         if "trace" in each:
             seeds = (it["failing_seed"] for key, it in report.items() if key.endswith("sampled"))
-            where = next((f"seed {seed}" for seed in seeds if seed is not None), each["name"])
+            where = next((f"seed {seed}" for seed in seeds if seed is not None), "") or each["name"]
             return f"{each['trace']['law']['name']} in {where}"
     return ""
 

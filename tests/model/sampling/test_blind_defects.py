@@ -11,6 +11,11 @@ RARE = (
     "refresh-keeps-only-the-latest-topic",
     "only-the-last-deleted-topic-is-remembered",
 )
+OF_DOCUMENTED_RUNS = (
+    "raft-answers-from-local-view",
+    "commit-skipped-when-view-agrees",
+    "failover-majority-of-the-asked",
+)
 
 
 @pytest.mark.long
@@ -23,4 +28,18 @@ def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
 
     assert " in seed " in found
     unedited = copy.run("simulate", "--repaired", "--walks", "1", "--seed", found.split()[-1])
+    assert unedited.returncode == 0
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("raft-answers-from-local-view")
+@pytest.mark.parametrize("name", OF_DOCUMENTED_RUNS)
+def test_the_first_runs_of_the_documented_protocol_catch_the_defect(name, tmp_path):
+    defect, copy = BY_NAME[name], Checkout(tmp_path)
+
+    with copy.edited(defect["file"], text_with(defect, ROOT)):
+        found = broken_invariant(copy, "simulate", "--walks", "500")
+
+    assert " in seed " in found
+    unedited = copy.run("simulate", "--walks", "1", "--seed", found.split()[-1])
     assert unedited.returncode == 0
