@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shlex
 from pathlib import Path
 from random import Random
@@ -92,6 +93,16 @@ def test_each_shipped_scenario_is_of_a_listed_bug_and_in_the_manual_with_its_rep
         assert (repair in planned) if repair else not planned
         assert (f"`{repair}`" if repair else "no repair") in row
         assert all(f"`{each}`" in row for each in files.load_scenario(name).fault_names)
+
+
+@pytest.mark.slow
+def test_the_report_explains_a_step_that_only_the_control_has(capsys, tmp_path):
+    with simulated_time():
+        _, out, _ = live(capsys, tmp_path, "--demo", "--scenario", "split-ids")
+
+    numbers = re.findall(r"^.{9}  ([ \d]\d)\. ", out, re.MULTILINE)
+    assert list(map(int, numbers)) == list(range(1, 16))
+    assert "  skipped   5. only in the control: " in out
 
 
 @pytest.mark.slow

@@ -1,6 +1,6 @@
 """Formats the result of a scenario as text, JSON, JUnit, Markdown and a GitHub annotation."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from junitparser import Skipped
 
@@ -8,6 +8,8 @@ from malachi_model.checker.conform.reports.markdown import escape
 from malachi_model.checker.conform.reports.summary import escape_text
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.scenarios.experiment import Experiment, Played
+from malachi_model.checker.observe.live.scenarios.playing import TakenStep
+from malachi_model.checker.observe.live.scenarios.steps import Scenario, describe_step
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
 
@@ -21,8 +23,7 @@ def report_lines(experiment: Experiment) -> Iterator[str]:
     if not last.result.demo:
         yield f"set-up: {scenario.setup}"
     yield f"the steps of {last.phrase}:"
-    for each in last.course.taken:
-        yield f"{each.seconds:7.1f} s  {each.number:>2}. {each.text}"
+    yield from _step_lines(scenario, last.course.taken)
     for played in experiment.runs:
         yield f"{played.name}: {played.outcome}"
         if played.course.lateness and played.name != "control":
@@ -34,6 +35,17 @@ def report_lines(experiment: Experiment) -> Iterator[str]:
     yield f"history: {last.result.history}"
     yield f"page: {last.result.page}"
     yield verdict_line(experiment)
+
+
+def _step_lines(scenario: Scenario, taken: Sequence[TakenStep]) -> Iterator[str]:
+    """Yield the steps of a run, and between them those that only the other variant has."""
+    previous = 0
+    for each in taken:
+        for number in range(previous + 1, each.number):
+            step = scenario.steps[number - 1]
+            yield f"{'skipped':>9}  {number:>2}. only in the {step.only}: {describe_step(step)}"
+        yield f"{each.seconds:7.1f} s  {each.number:>2}. {each.text}"
+        previous = each.number
 
 
 def verdict_line(experiment: Experiment) -> str:
