@@ -16,13 +16,14 @@ from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import trials
 from malachi_model.checker.conform.roles.programs import Process, ProgramError, Programs
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
-from malachi_model.checker.conform.roles.trials import Failure, Play
+from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play
 from malachi_model.checker.conform.selection import name_matches
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import case_of_run, script_of
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.network.actions import Elapse
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
@@ -60,8 +61,13 @@ class RoleOptions:
     def command(self, *selection: str) -> str:
         """Return the command that tests the same program in some runs."""
         program = ["--reference"] if self.reference else ["--", *self.argv]
-        words = ["malachi-model", "conform", "run", "--role", self.role, *selection, *program]
-        return shell_command(words)
+        words = ["malachi-model", "conform", "run", "--role", self.role, *selection]
+        # Whether a program hangs depends on these limits.
+        if self.start_ms != Limits().start_ms:
+            words += ["--start-ms", str(self.start_ms)]
+        if self.turn_ms != Limits().turn_ms:
+            words += ["--turn-ms", str(self.turn_ms)]
+        return shell_command([*words, *program])
 
 
 @dataclass(slots=True)
@@ -70,6 +76,8 @@ class Results:
 
     passed: list[str] = field(default_factory=list)
     failed: tuple[str, Failure] | None = None
+    error: CommandError | None = None
+    """Set if the run has failed because the program hung, died or wrote nonsense."""
     steps: int = 0
     """How many steps the program's nodes took in the runs that passed."""
 
@@ -92,13 +100,17 @@ def run_role(asked: RoleOptions) -> int:
         count = counted(len(results.passed), "run")
         say(f"the {asked.role} passes {count}, in which it took {counted(results.steps, 'step')}")
     else:
-        report_failure(asked, *results.failed)
+        if results.error is None:
+            report_failure(*results.failed)
+        offer_replay(asked, *results.failed)
         say(f"the {asked.role} fails, after {len(results.passed)} of {len(plays)} runs had passed")
     write_transcript(
         asked, programs.lines if results.failed is None else results.failed[1].transcript
     )
     if asked.junit_path is not None:
         write_file(asked.junit_path, junit_report(asked.role, results))
+    if results.error is not None:
+        raise results.error
     return Exit.OK if results.failed is None else Exit.BROKEN
 
 
@@ -145,9 +157,10 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                 show(f"{len(results.passed)}/{len(plays)} {name}")
             try:
                 trial = play(programs)
-            except ProgramError as error:
-                write_transcript(asked, programs.lines)
-                raise program_error(error, name) from None
+            except AbortedRunError as error:
+                # It is not shrunk, since each hang would cost a timeout.
+                results.failed, results.error = (name, error.failure), program_error(error, name)
+                break
             if (failure := trial.failure) is not None:
                 results.failed = (
                     name,
@@ -171,15 +184,21 @@ def program_error(error: ProgramError, name: str) -> CommandError:
     return CommandError(said, Exit.BROKEN, last_lines(error.complaints))
 
 
-def report_failure(asked: RoleOptions, name: str, failure: Failure) -> None:
-    """Print a failing run and the command that plays it again, and save it if that is asked."""
+def report_failure(name: str, failure: Failure) -> None:
+    """Print a failing run."""
     say(printable(f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"))
     for line in failure.lines():
         say(printable(line))
+
+
+def offer_replay(asked: RoleOptions, name: str, failure: Failure) -> None:
+    """Print the command that plays a failing run again, and save the run if that is asked."""
     if asked.save is not None:
         stem = f"{asked.role}-{Path(name).stem.removeprefix(f'{asked.role}-')}"
         path = asked.save / f"{stem}.toml"
-        case = case_of_run(failure.run, Heading(stem, printable(failure.title)))
+        # A case needs a step, and a program can fail while the cluster is formed.
+        run = replace(failure.run, script=failure.run.script or (Elapse(1),))
+        case = case_of_run(run, Heading(stem, printable(failure.title)))
         # The breach is the program's, so the case must not expect it of the reference.
         write_file(path, case_to_toml(replace(case, breaks=None)), parents=True)
         selection = ["--scenarios", str(path)]

@@ -29,6 +29,11 @@ RECEIVED: Mapping[str, Any] = {
 NUMBERING = ("msg_id", "in_reply_to")
 """The fields that Maelstrom's libraries add to a body. A message has the same meaning without."""
 LOCAL_EVENTS = (Tick, Start, Damage)
+DESCRIPTIONS: Mapping[str, str] = {
+    "Start": "A node starts. Of its state, only the durable fields in its folder are left.",
+    "Committed": "The position of a consumer group, or null if it has committed none.",
+}
+"""What the schema says in the place of a docstring that speaks of Python."""
 
 Line = dict[str, Term]
 
@@ -119,6 +124,8 @@ def role_schema() -> Schema:
     codecs = Codecs()
     for kind in (m.Message, Init, *LOCAL_EVENTS):
         codecs.of(kind)
+    for name, description in DESCRIPTIONS.items():
+        codecs.book[name] = {**codecs.book[name], "description": description}
     integer = schemas.ref("Integer")
 
     def body(kind: type, required: Mapping[str, Schema], **optional: Schema) -> Schema:

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.roles.evidence import Evidence
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import cause_of, comparison
 from malachi_model.checker.model.network.definitions import retired_heads
@@ -22,7 +23,7 @@ from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job, close
-from malachi_model.reference.target.ring import routed
+from malachi_model.reference.target.ring import routed, subject_of
 from malachi_model.reference.target.values import Address, Log, RequestId, Ring, Settings, Topic
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.values import replace
@@ -176,7 +177,10 @@ class JobShadows(Evidence):
         ]
         if not kept:
             missing = self._missing(settings, request, outcomes[0], sends)
-            raise self._wrong_answer(request, event, sends, missing, _undue(own, outcomes[0]))
+            details = comparison(self.name, sends, missing, _undue(own, outcomes[0]), sends)
+            details += self._hashes(settings, progress.operation, missing, sends)
+            harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
+            raise ClauseError(_clauses(cause_of(event), progress.operation), harm, details)
         progress.jobs = []
         for each in kept:
             if each.job is not None and each.job not in progress.jobs:
@@ -266,18 +270,21 @@ class JobShadows(Evidence):
         rings = [ring, *(ring | {vnode} for vnode in self.heard_of - ring)]
         return any(routed(settings, each, due).to == send.to for each in rings)
 
-    def _wrong_answer(
-        self,
-        request: RequestId,
-        event: Event,
-        sends: m.Sends,
-        missing: list[m.Send],
-        undue: list[m.Send],
-    ) -> ClauseError:
-        details = comparison(self.name, sends, missing, undue, sends)
-        clauses = _clauses(cause_of(event), self.requests[request].operation)
-        harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
-        return ClauseError(clauses, harm, details)
+    def _hashes(
+        self, settings: Settings, operation: m.Operation, missing: list[m.Send], sends: m.Sends
+    ) -> Iterator[str]:
+        """Yield the positions of a name that went to another vnode, and of a produce's key."""
+        astray = [
+            subject_of(due)
+            for _, due in missing
+            if isinstance(due, m.Routed) and any(_does_for(it, due) for _, it in sends)
+        ]
+        yield from name_positions(settings, settings.first_ring | self.joined, astray)
+        if isinstance(operation, m.Produce) and operation.records and not astray:
+            views = [each for each in self.topics if each.name == operation.topic]
+            if views:
+                latest = max(views, key=lambda view: view.version)
+                yield from key_position(latest, operation.records[0].key)
 
 
 def _take_step(node: Frontend, request: RequestId, job: Job | None, event: Any) -> Outcome:  # noqa: ANN401 - of this role

@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.conform.roles.envelopes import body_of
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.model.calls.terms import Term, to_json_bytes
 from malachi_model.checker.model.network.nodes import Event
@@ -22,6 +23,7 @@ from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.ring import subject_of
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId, Segment, Span, Topic
 from malachi_model.reference.target.vnode import Vnode
@@ -82,26 +84,37 @@ class Shadow(ABC, Generic[State]):
         sends = self.exchange(event)
         after, due = self.follow(node, event, sends)
         clauses = self.clauses(node, event, due)
-        self._compare(after, due, sends, clauses, f"at {event_text(event)}")
+        if details := self._faults(after, due, sends):
+            details += self.hashes(after, event, due + sends)
+            raise self._wrong_answer(clauses, f"at {event_text(event)}", details)
         self.sent.update(sends)
         if not isinstance(cause_of(event), QUESTIONS):
             for question in self.probes(after, event):
                 asked = Delivery(PROBE, question, 0)
                 answers = self.exchange(asked)
-                when = f"asked {type(question).__name__} after {event_text(event)}"
-                self._compare(after, self.follow(after, asked, answers)[1], answers, clauses, when)
+                if details := self._faults(after, self.follow(after, asked, answers)[1], answers):
+                    details += self.hashes(after, event, due)
+                    when = f"asked {type(question).__name__} after {event_text(event)}"
+                    raise self._wrong_answer(clauses, when, details)
                 self.sent.update(answers)
         return after, tuple(each for each in sends if each.to != PROBE)
 
-    def _compare(self, node: State, due: m.Sends, sends: m.Sends, clauses: str, when: str) -> None:
+    def _faults(self, node: State, due: m.Sends, sends: m.Sends) -> list[str]:
+        """Return the lines that show what is wrong with an answer, or none."""
         missing = [it for it in due if not any(self.does_for(node, each, it) for each in sends)]
         unasked = [each for each in sends if not any(self.does_for(node, each, it) for it in due)]
         # The network could have repeated any earlier message, so the node may do so too.
         wrong = [each for each in unasked if each not in self.sent and not self.may_add(node, each)]
         if not missing and not wrong:
-            return
-        details = comparison(self.name, sends, missing, wrong, unasked)
-        raise ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
+            return []
+        return comparison(self.name, sends, missing, wrong, unasked)
+
+    def _wrong_answer(self, clauses: str, when: str, details: Sequence[str]) -> ClauseError:
+        return ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
+
+    def hashes(self, _node: State, _event: Event, _sends: m.Sends) -> Iterator[str]:
+        """Yield a line for each hash that decides between these due and sent messages."""
+        yield from ()
 
     @abstractmethod
     def follow(self, node: State, event: Any, sends: m.Sends) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
@@ -131,17 +144,40 @@ def comparison(
     wrong: Sequence[m.Send],
     unasked: Sequence[m.Send],
 ) -> list[str]:
-    """Return the lines of a wrong answer, with the fields in which an `unasked` message differs."""
-    details = [f"it sends:  {envelope_text(name, *each)}" for each in sends]
-    details = details or ["it sends nothing"]
-    details += [f"missing:   {envelope_text(name, *each)}" for each in missing]
-    details += [f"forbidden: {envelope_text(name, *each)}" for each in wrong]
-    for wanted in missing[:1]:
-        alike = [it for it in unasked if type(it.message) is type(wanted.message)]
-        for got in [it for it in alike if it.to == wanted.to][:1]:
-            places = _differences(body_of(wanted.message), body_of(got.message), "body")
-            details += islice(places, MOST_DIFFERENCES)
-    return details
+    """Return the lines of a wrong answer, which name each message once.
+
+    An `unasked` message that reads like a missing one is shown by the fields in which it differs.
+    """
+
+    def text(send: m.Send) -> str:
+        return envelope_text(name, *send)
+
+    shown, faults = set(wrong), []
+    forbidden = list(wrong)
+    for wanted in missing:
+        alike = [
+            each
+            for each in unasked
+            if each.to == wanted.to and type(each.message) is type(wanted.message)
+        ]
+        if twin := next((each for each in alike if text(each) == text(wanted)), None):
+            faults += [f"wrong:     {text(twin)}", *_wrong_fields(wanted, twin)]
+            shown.add(twin)
+            forbidden = [each for each in forbidden if each != twin]
+            continue
+        faults.append(f"missing:   {text(wanted)}")
+        if instead := next((each for each in alike if each in forbidden), None):
+            faults += [f"forbidden: {text(instead)}", *_wrong_fields(wanted, instead)]
+            forbidden.remove(instead)
+    faults += [f"forbidden: {text(each)}" for each in forbidden]
+    if not sends:
+        return ["it sends nothing", *faults]
+    return [*(f"it sends:  {text(each)}" for each in sends if each not in shown), *faults]
+
+
+def _wrong_fields(wanted: m.Send, got: m.Send) -> list[str]:
+    places = _differences(body_of(wanted.message), body_of(got.message), "body")
+    return [f"  {each}" for each in islice(places, MOST_DIFFERENCES)]
 
 
 def _differences(wanted: Term, got: Term, path: str) -> Iterator[str]:
@@ -179,7 +215,7 @@ class StoreShadow(Shadow[Store]):
         """Name the clauses that decide a step."""
         match cause_of(event):
             case Start():
-                return "TGT-1" if node.disk.id == store.BLANK else "TGT-2"
+                return "TGT-1" if node.disk.id == store.BLANK else "TGT-2, TGT-14"
             case Tick():
                 return "TGT-6"
             case m.Tail(segment):
@@ -188,12 +224,14 @@ class StoreShadow(Shadow[Store]):
                 return CLAUSES[type(cause)]
 
     def probes(self, node: Store, event: Event) -> Iterator[m.Message]:
-        """Ask for the inventory, and after a restart for all records."""
+        """Ask for the inventory, and after a restart for all records and markers."""
         yield m.ListCopies()
         if isinstance(event, Start):
             for segment_id in sorted(node.copies):
-                segment = self.segments[segment_id]
-                yield m.SendTail(segment, segment.start, PROBE)
+                # Asked for a head, a store sends all that it has, even an empty tail. So only one
+                # that remembers a removed copy stays silent. With a seal, both would.
+                head = replace(self.segments[segment_id], seal=None, moves=0)
+                yield m.SendTail(head, head.start, PROBE)
 
     def does_for(self, node: Store, send: m.Send, due: m.Send) -> bool:
         """Whether a message is the one that is due, up to the number of its records."""
@@ -284,6 +322,17 @@ class VnodeShadow(Shadow[Vnode]):
                 for group, range_id in sorted(node.entries[name].positions):
                     request = RequestId(PROBE, len(self.sent))
                     yield m.Forward(request, m.GetCommitted(group, range_id))
+
+    def hashes(self, node: Vnode, event: Event, sends: m.Sends) -> Iterator[str]:
+        """Yield the position of the key of a new head, or of the names whose owner is at issue."""
+        asked = cause_of(event)
+        if isinstance(asked, m.Forward) and isinstance(asked.operation, m.AddVnode):
+            moved = {name for _, it in sends if isinstance(it, m.Handover) for name in it.entries}
+            yield from name_positions(node.settings, node.ring, sorted({*moved, *node.entries}))
+        elif isinstance(asked, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
+            yield from name_positions(node.settings, node.ring, [subject_of(asked)])
+        elif isinstance(asked, m.OpenSegment) and asked.topic in node.entries:
+            yield from key_position(node.entries[asked.topic].topic, asked.key)
 
     def may_add(self, node: Vnode, send: m.Send) -> bool:
         """Whether a tick would send this message now."""

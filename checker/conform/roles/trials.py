@@ -9,6 +9,7 @@ from functools import partial
 from malachi_model.checker.conform import channel
 from malachi_model.checker.conform.roles.evidence import Evidence
 from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
+from malachi_model.checker.conform.roles.hash_races import hash_races
 from malachi_model.checker.conform.roles.jobs import JobShadows
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, Monitor
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
@@ -41,8 +42,8 @@ MONITORS: Mapping[str, Callable[[Address, Exchange], Monitor]] = {
     "frontend": JobShadows,
 }
 OWN_RACES: Mapping[str | None, Mapping[str, Arrangement]] = {
-    "vnode": VNODE_RACES,
-    "frontend": FRONTEND_RACES,
+    "vnode": {**hash_races("vnode"), **VNODE_RACES},
+    "frontend": {**hash_races("frontend"), **FRONTEND_RACES},
 }
 """The races that only the test of one role has."""
 RANDOM_RUNS = 30
@@ -50,6 +51,8 @@ RANDOM_RUNS = 30
 SLOW_RUNS_EACH = 2
 """How many runs with slow requests a frontend gets for each random run."""
 SHRINKING_SECONDS = 20
+LINES = "the rule that each event gets one valid answer"
+"""What a program breaks that hangs, dies or writes nonsense."""
 SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
 
 
@@ -132,6 +135,14 @@ class Failure:
         yield from (f"  {each}" for each in self.details)
 
 
+class AbortedRunError(ProgramError):
+    """A ProgramError with the run that has led to it."""
+
+    def __init__(self, error: ProgramError, failure: Failure) -> None:
+        super().__init__(error.outcome, str(error), error.complaints)
+        self.failure = failure
+
+
 class Trial:
     """One run with the program."""
 
@@ -144,25 +155,33 @@ class Trial:
 
     @contextmanager
     def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
-        """Let a block play until the first failure, and keep that. Raises ProgramError."""
+        """Let a block play until the first failure, and keep that. Raises AbortedRunError."""
         try:
             yield
         except ClauseError as error:
-            actions = [each.action for each in player.played]
-            if player.current is not None:
-                # The action that raised is not among the played ones.
-                actions.append(player.current)
-            self._fail(Run(player, tuple(actions)), error.clauses, str(error), error.details)
+            run = _interrupted_run(player)
+            self.failure = self._failure(run, error.clauses, str(error), error.details)
+        except ProgramError as error:
+            failure = self._failure(_interrupted_run(player), LINES, str(error), ())
+            raise AbortedRunError(error, failure) from None
         except BreachError:
             name, harm = player.breaches[0]
             # A breach of service needs its phase whole: without some deliveries, any role fails.
             steps = script() if name in SERVICE else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
             rule = f"{name} ({statement_of(name).clause})"
-            self._fail(Run(player, tuple(steps)), rule, harm, answers)
+            self.failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
 
-    def _fail(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> None:
-        self.failure = Failure(run, rule, harm, details, self.cast.kills, self.cast.programs.lines)
+    def _failure(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> Failure:
+        return Failure(run, rule, harm, details, self.cast.kills, self.cast.programs.lines)
+
+
+def _interrupted_run(player: Player) -> Run:
+    """Return a run up to the action that has raised, which is not among the played ones."""
+    actions = [each.action for each in player.played]
+    if player.current is not None:
+        actions.append(player.current)
+    return Run(player, tuple(actions))
 
 
 Play = Callable[[Programs], Trial]

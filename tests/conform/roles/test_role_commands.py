@@ -13,6 +13,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
+from malachi_model.checker.conform.roles.hash_races import hash_races
 from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
@@ -46,6 +47,15 @@ def test_the_lines_of_a_run_fit_the_schema(role, tmp_path):
         assert not validators["<" if who == ">" else ">"].is_valid(line)
 
 
+def test_the_schema_describes_nothing_in_the_words_of_python():
+    schema = role_schema()
+    descriptions = re.findall(r'"description": "(.*)"', json.dumps(schema, indent=0))
+    python = re.compile(r"\b(None|True|False|class|tuple|frozenset|dict|Python|[A-Z_]{5,})\b")
+
+    assert len(descriptions) > 100
+    assert list(filter(python.search, descriptions)) == []
+
+
 def test_the_manual_has_valid_lines_and_the_number_of_runs():
     event, answer = map(json.loads, re.findall(r"```json\n(.*)\n", PAGE))
 
@@ -53,6 +63,7 @@ def test_the_manual_has_valid_lines_and_the_number_of_runs():
     validator_of("Input").validate(event)
     validator_of("Output").validate(answer)
     assert f"{len(RACES)} arranged races and {RANDOM_RUNS} random runs" in PAGE
+    assert f"Both get {len(hash_races('vnode'))} races for the hash" in PAGE
     assert f"A vnode gets {len(VNODE_RACES)} more races" in PAGE
     assert f"{len(FRONTEND_RACES)} more races, and {SLOW_RUNS_EACH * RANDOM_RUNS} runs" in PAGE
 
@@ -102,15 +113,40 @@ ANSWER = "print(json.dumps({'src': 'b1', 'dest': 'harness', 'body': %s}), flush=
     ],
     ids=["hangs", "dies", "logs", "wrong-id", "nonsense"],
 )
-def test_a_program_that_misbehaves_gets_one_line(code, words, capsys):
+def test_a_program_that_misbehaves_gets_one_line_and_a_saved_run(code, words, tmp_path, capsys):
     program = [sys.executable, "-S", "-c", f"import json, sys, time; input(); {code}"]
     patience = ["--start-ms", "300"] if "sleep" in code else []
 
-    assert run([*STORE, *patience, "--", *program]) == Exit.BROKEN
+    assert run([*STORE, *patience, "--save", str(tmp_path), "--", *program]) == Exit.BROKEN
 
-    (line,) = capsys.readouterr().err.splitlines()
+    said = capsys.readouterr()
+    (line,) = said.err.splitlines()
     assert words in line
     assert "at Init, the store b1" in line
+    again = shlex.split(re.search("again: malachi-model (.*)", said.out)[1])
+    saved = ["--scenarios", str(tmp_path / "store-plain-requests.toml")]
+    assert again == [*STORE, *saved, *patience, "--", *program]
+    assert run(again) == Exit.BROKEN
+    assert words in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("saves", [False, True])
+def test_a_run_that_ends_in_a_malformed_line_is_played_again(saves, tmp_path, capsys, monkeypatch):
+    class Babbling(RoleServer):
+        def exchange(self, message):
+            return {} if message["body"]["type"] == "Replicate" else super().exchange(message)
+
+    files = ["--junit", str(tmp_path / "junit.xml"), *(["--save", str(tmp_path)] if saves else [])]
+    with monkeypatch.context() as patch:
+        patch.setattr("malachi_model.checker.commands.conform.roles.RoleServer", Babbling)
+        assert run([*STORE, *files, "--reference"]) == Exit.BROKEN
+        again = shlex.split(re.search("again: malachi-model (.*)", capsys.readouterr().out)[1])
+        assert run(again) == Exit.BROKEN
+
+    assert "at Replicate" in capsys.readouterr().err
+    assert "malformed answer" in (tmp_path / "junit.xml").read_text("utf-8")
+    assert ("--scenarios" in again) == saves
+    assert run(again) == Exit.OK
 
 
 @pytest.mark.parametrize(

@@ -216,6 +216,43 @@ def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
     assert first_failure(programs, [it for it in RACES if it.startswith("restart-")]) is not None
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("status", [m.Status.REMOVED, m.Status.DAMAGED])
+def test_a_marker_that_a_restart_loses_is_noticed(status, tmp_path):
+    """[TGT-14]"""
+
+    class Forgetting(RoleServer):
+        def _load(self, name, init):
+            super()._load(name, init)
+            kept = Map(it for it in self._node.copies.items() if it[1].status is not status)
+            self._node = replace(self._node, copies=kept)
+
+    programs = programs_of("store", tmp_path, server=Forgetting)
+
+    failure = first_failure(programs, ["restart-with-all-kinds-of-copies"])
+
+    assert "TGT-14" in failure.rule
+    assert "after Start" in failure.harm
+
+
+def test_a_message_with_a_wrong_field_is_shown_once_with_that_field(tmp_path):
+    def miscounting(node, event):
+        after, sends = store.step(node, event)
+        return after, tuple(
+            m.Send(to, replace(it, segment=replace(it.segment, opened_at=-7)))
+            if isinstance(it, m.Replicate) and to == it.segment.replicas[1].broker
+            else m.Send(to, it)
+            for to, it in sends
+        )
+
+    failure = first_failure(programs_of("store", tmp_path, miscounting), ["plain-requests"])
+
+    right, wrong, field = failure.details
+    assert (right[:11], wrong[:11]) == ("it sends:  ", "wrong:     ")
+    assert right[11:] != wrong[11:]
+    assert field.startswith("  body.segment.opened_at is -7, and must be ")
+
+
 def test_a_message_that_the_reference_could_not_take_is_blamed_on_the_program(tmp_path):
     def misdirecting(node, event):
         after, sends = frontend.step(node, event)
