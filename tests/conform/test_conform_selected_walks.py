@@ -29,10 +29,12 @@ from malachi_model.checker.model.calls.operations import OPERATIONS, operation_w
 from malachi_model.checker.model.calls.repairs import READS, REPAIRS
 from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
 from malachi_model.checker.support.exits import Exit
+from malachi_model.spec.freedoms import FREEDOMS
 
-DEFECTS = tomllib.loads(
+MISTAKES = tomllib.loads(
     (Path(__file__).parents[1] / "data" / "frontend_defects.toml").read_text("utf-8")
 )["defect"]
+DEFECTS = [each for each in MISTAKES if "freedom" not in each]
 STALE = "run `python -m bench.selected_walks`, which builds the walks for today's code"
 
 
@@ -108,9 +110,23 @@ def test_a_subtle_mistake_in_the_frontend_alone_fails_the_default_run(defects, t
             edits.enter_context(copy.edited(each["file"], text_with(each, copy.root)))
         failures = failures_of(copy)
 
-    selected_ones = [each for each in failures if each["id"] in selected_walk_names()]
-    failing_calls = {each["signature"].split()[1] for each in selected_ones}
+    telling = {*selected_walk_names(), *(each.get("scenario") for each in defects)}
+    failing_calls = {each["signature"].split()[1] for each in failures if each["id"] in telling}
     assert failing_calls == {each["call"] for each in defects}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mistake", [each for each in MISTAKES if "freedom" in each], ids=lambda each: each["name"]
+)
+def test_a_mistake_that_malachi_has_too_passes_as_a_freedom(mistake, tmp_path):
+    """The manual's page of limits names each of them."""
+    copy = Checkout(tmp_path)
+    (freedom,) = (each for each in FREEDOMS if each.name == mistake["freedom"])
+
+    with copy.edited(mistake["file"], text_with(mistake, copy.root)):
+        assert failures_of(copy) == []
+    assert mistake["call"] in freedom.calls
 
 
 @pytest.mark.slow
