@@ -301,7 +301,7 @@ def broker_with_bug(
 SEEDED = (
     *("D01", "D02", "D03", "D04", "D05", "D06", "D07", "D08", "D09", "D10", "D11", "D12", "D13"),
     *("D14", "D15", "D16", "D18", "D19", "D21", "D23", "D24", "D25", "D26", "D27", "D28", "D29"),
-    *("D30", "D31", "D32", "D33", "D34", "D35", "D36", "D38", "D40", "D41", "D42", "D43"),
+    *("D30", "D31", "D32", "D33", "D34", "D35", "D36", "D37", "D38", "D40", "D41", "D42", "D43"),
     *("D44", "D45", "D46", "D46b", "D47", "D49", "D52", "D53", "D54", "D55", "D57", "D58", "D59"),
     *("D61", "D81"),
 )
@@ -361,10 +361,8 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     ),
     broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, hole="F23"),
 )
-ACCEPTED = (broker_with_defect("D37"),)
-"""Defective frontends that pass the tests, as Malachi's document permits their defect (F53)."""
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:
     """Return the defective frontend with this name, or None."""
-    return next((each for each in (*FAULTY_BROKERS, *ACCEPTED) if each.name == name), None)
+    return next((each for each in FAULTY_BROKERS if each.name == name), None)

@@ -221,10 +221,10 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
     """Yield each call that a finding's remedy changes, after the function that changes it.
 
-    A remedy that cannot be observed in a frontend alone yields nothing.
+    A remedy that cannot be observed in a frontend alone, or is harmful there, yields nothing.
     """
     remedy = finding.remedy
-    if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
+    if remedy is None or remedy.is_harmful_alone or unobserved_clauses().keys() >= {*remedy.amends}:
         return
     if "command" in remedy.functions:  # it needs the control plane too, so no frontend closes it
         return

@@ -103,7 +103,6 @@ def test_a_hole_that_it_closed_is_told_as_closed_and_the_others_as_open(played) 
         ("F28", "cross-acknowledged-records-are-read-back"),
         ("F49", "roll-a-second-seal-behind-an-open-head"),
         ("F50", "cross-a-refused-frontend-tries-again"),
-        ("F53", "cache-a-replayed-commit-moves-nobody-back"),
     ],
 )
 def test_a_finding_is_accepted_as_documented_and_with_its_remedy(

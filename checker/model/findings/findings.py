@@ -73,6 +73,11 @@ class Remedy:
     """
     is_of_any_call: bool = False
     """Whether the remedy covers all calls that have the same kind of effect, or only one call."""
+    is_harmful_alone: bool = False
+    """Whether the remedy harms clients in another way unless the frontend's caller changes too.
+
+    The conformance tests see a frontend without its caller, so they do not accept such a remedy.
+    """
 
     def failing_in(self, scope: str, own: str) -> frozenset[str]:
         """Return the invariants known to fail in `scope` with this remedy.

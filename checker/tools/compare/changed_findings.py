@@ -116,6 +116,7 @@ def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa:
     remedies = [
         (
             [getattr(each, key, None) for key in ("amends", "is_of_any_call")],
+            getattr(each, "is_harmful_alone", False),
             {key: getattr(x, "__name__", x) for key, x in getattr(each, "functions", {}).items()},
         )
         for each in (old.remedy, new.remedy)

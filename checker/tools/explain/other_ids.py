@@ -11,7 +11,7 @@ from typing import get_args
 
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES
-from malachi_model.checker.conform.faulty import ACCEPTED, FAULTY_BROKERS
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.scenarios import shipped_names, shipped_scenario
 from malachi_model.checker.conform.selected_walks import selected_walk, selected_walk_names
@@ -258,13 +258,13 @@ def describe_level(name: str) -> Facts:
 
 def faulty_broker_names() -> Iterator[str]:
     """Yield the ids and titles of the defective frontends, except those that also name a defect."""
-    names = (name for each in (*FAULTY_BROKERS, *ACCEPTED) for name in (each.name, each.title))
+    names = (name for each in FAULTY_BROKERS for name in (each.name, each.title))
     return (name for name in names if defect_named(name) is None)
 
 
 def describe_broker(name: str) -> Facts:
     """Describe a defective frontend, given its id or its title."""
-    broker = next(it for it in (*FAULTY_BROKERS, *ACCEPTED) if name in {it.name, it.title})
+    broker = next(it for it in FAULTY_BROKERS if name in {it.name, it.title})
     said = broker.sentence or f"the reference itself, with its finding {broker.hole}"
     yield "the defect", f"{broker.name} {broker.title}: {said}"
     yield "in the calls", ", ".join(broker.calls)

@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools import explain
 from malachi_model.checker.commands.tools.explain import look_up
-from malachi_model.checker.conform.faulty import ACCEPTED, FAULTY_BROKERS
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.scenarios import shipped_names
 from malachi_model.checker.model.calls.calls import PROFILES
@@ -73,7 +73,7 @@ IDS = {
     "conformance scenario": [*shipped_names(), "walk-mixed-7", "local-race-3", "local-read-3-1"],
     "conformance profile": [*PROFILES, "defensive"],
     "conformance level": LEVELS,
-    "defective broker|defect": with_titles((*FAULTY_BROKERS, *ACCEPTED)),
+    "defective broker|defect": with_titles(FAULTY_BROKERS),
     "freedom": names(FREEDOMS),
     "known deviation": names(known_deviations().kinds),
     "check of event logs": LAWS,
