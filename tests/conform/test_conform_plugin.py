@@ -79,15 +79,15 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
 
     whole = asked(pytester, CONFIG)
 
-    whole.assert_outcomes(passed=10)
-    reached = "L3 in plan, roll (a partial test: 10 of *)"
+    whole.assert_outcomes(passed=11)
+    reached = "L3 in plan, roll (a partial test: 11 of *)"
     whole.stdout.fnmatch_lines([f"malachi-model reference, judged at L3; level reached: {reached}"])
     some = asked(pytester, CONFIG, "-k", "ROL-6 or gap", "--collect-only", "-q")
     assert some.outlines[:2] == [f"{CONFIG}::{each}" for each in ("plan-a-plan-over-a-gap", ONE)]
     one = asked(pytester, f"{CONFIG}::{ONE}", "--collect-only", "-q")
     assert one.outlines[0] == f"{CONFIG}::{ONE}"
     listed = asked(pytester, "--conform-config", CONFIG, "--collect-only", "-q")
-    assert len([each for each in listed.outlines if each.startswith(f"{CONFIG}::")]) == 10
+    assert len([each for each in listed.outlines if each.startswith(f"{CONFIG}::")]) == 11
 
 
 @pytest.mark.slow
