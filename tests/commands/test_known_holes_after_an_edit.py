@@ -104,6 +104,22 @@ def test_a_hole_still_excuses_its_own_harm_after_an_edit(copy):
     assert json.loads(sampled.stdout)["sampled"]["holes"]
 
 
+def test_a_hole_excuses_its_harm_where_a_harmless_edit_ends_pages_elsewhere(copy):
+    run = (
+        "run:frontends=3,messages=apart,steps=1: f2 produces a0 c3 at once;"
+        " 2: f2 splits r0 at once; 3: f2 produces d0 e1 g2 h3 at once; 4: f1 refreshes at once;"
+        " 5: f3 refreshes at once; 6: f3 produces i0 at once; 7: f2 splits r1 at once;"
+        " 8: f1 refreshes its view at once; 9: consumer 9 reads a page of 1 through f2;"
+        " 10: consumer 9 reads a page of 3 through f1; 11: consumer 9 reads a page of 2 through f2"
+    )
+    with replaced(copy, "reference/store.py", ">= at_most:", ">= min(at_most, 2):"):
+        done = copy.run("check", run)
+
+    assert done.returncode == Exit.OK
+    assert "but for stale-end" in done.stdout
+    assert "but for stale-end" not in copy.run("check", run).stdout
+
+
 def test_rules_that_are_recorded_on_purpose_are_believed(copy):
     record = (copy.root / RECORD).read_bytes()
     try:

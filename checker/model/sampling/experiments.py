@@ -5,16 +5,21 @@ or do its harm in a run in which a hole happens to be open. While the rules are 
 the detectors are believed. After an edit, each run that they excuse is played again:
 
 1. On the recorded rules. If these break the same invariant, the violation is known. If they break
-   none, the edit has done the harm.
+   none, not even with more reads, the edit has done the harm.
 2. If that tells nothing, as when the recorded rules send other messages, with the repairs of the
    hole. The violation is known if it goes away. This is the weaker test, because a repair can also
    hide a new bug.
 """
 
+from dataclasses import replace
+from itertools import count
 from typing import NamedTuple
 
 from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
@@ -55,11 +60,34 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     if excused is None or not are_rules_edited():
         return frozenset()
     before = replay_on_recorded_rules(excused.replay)
-    if before is not None and before.is_same_run and not before.broken:
-        return excused.harms | (excused.doubted - before.doubted)
     if before is not None and before.broken & excused.harms:
         return frozenset()
-    return _surviving_the_repairs(excused)
+    if before is None or before.broken or not before.is_same_run:
+        return _surviving_the_repairs(excused)
+    if not (new := excused.harms | (excused.doubted - before.doubted)):
+        return frozenset()
+    script = _with_more_reads(excused.replay.script)
+    further = replay_on_recorded_rules(excused.replay._replace(script=script))
+    if further is None or further.broken:
+        return _surviving_the_repairs(excused)
+    return new - further.doubted
+
+
+def _with_more_reads(script: Script) -> Script:
+    """Return a run in which, after each read, a new consumer reads record by record.
+
+    Where a page ends is a free choice. So the recorded rules may read past the offset at which a
+    hole does its harm, and the edited rules begin a read just there.
+    """
+    steps, longer = [*map(parse_step, script.steps)], []
+    numbers = count(max(each.act for each in steps) + 1)
+    for step in steps:
+        longer.append(step)
+        if step.line and ACTS[(task := parse_task(step.line, is_atomic=False)).name].kind == "read":
+            topic = " u" if "u" in step.line.split() else ""
+            line = f"a new consumer reads{topic} in pages of 1 through {task.front} at once"
+            longer.append(RunStep(next(numbers), line))
+    return replace(script, steps=tuple(map(str, longer)))
 
 
 def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozenset[str]:
