@@ -5,7 +5,7 @@ reply, are one allowed behaviour. A frontend may also handle ranges in another o
 remedy of a finding, or use a choice that `spec.freedoms` leaves open.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import permutations
@@ -450,6 +450,7 @@ class ReplayingStores(PredictionEffects):
         knows: Frontend | None = None,
         *,
         cuts_sealed: bool = False,
+        spares_heard: bool = False,
     ) -> None:
         super().__init__(world, (), asked.now)
         self._heard = heard
@@ -457,6 +458,8 @@ class ReplayingStores(PredictionEffects):
         """If set, reads of an active segment stop at the end that this frontend knows."""
         self._cuts_sealed = cuts_sealed
         """Whether reads of a sealed segment stop there too."""
+        self._spares_heard = spares_heard
+        """Whether the records that the frontend did get from a store are kept all the same."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
@@ -473,19 +476,37 @@ class ReplayingStores(PredictionEffects):
         assert isinstance(answer, ReadReply)
         if self._knows is None:
             return answer
-        return cut_at_known_end(self._knows, segment_id, answer, cuts_sealed=self._cuts_sealed)
+        spared = {
+            record.offset
+            for each in (self._heard if self._spares_heard else ())
+            if each.effect.segment == segment_id and isinstance(each.answer, Records)
+            for record in each.answer.records
+        }
+        return cut_at_known_end(
+            self._knows, segment_id, answer, spared, cuts_sealed=self._cuts_sealed
+        )
 
 
 def cut_at_known_end(
-    front: Frontend, segment_id: SegmentId, answer: ReadReply, *, cuts_sealed: bool = False
+    front: Frontend,
+    segment_id: SegmentId,
+    answer: ReadReply,
+    spared: Collection[Offset | None] = (),
+    *,
+    cuts_sealed: bool = False,
 ) -> ReadReply:
-    """Drop the records past the end that the frontend knows; by default, of an active segment."""
+    """Drop the records past the end that the frontend knows; by default, of an active segment.
+
+    The records at the offsets `spared` stay.
+    """
     range_id = segment_id.range_id
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
     if not isinstance(answer, Records) or not (cuts_sealed or segment.state is State.ACTIVE):
         return answer
     end = max(front.offsets.get(range_id, 0), front.durable.get(range_id, 0))
-    kept = tuple(each for each in answer.records if (each.offset or 0) < end)
+    kept = tuple(
+        each for each in answer.records if (each.offset or 0) < end or each.offset in spared
+    )
     return Eof() if cuts_sealed and not kept else Records(kept)
 
 
@@ -500,18 +521,23 @@ def allowed_read_results(
 
     The call may return the correct page, or the error of a store.
     """
-    found = []
+    found: list[Behaviour] = []
     for front in fronts:
         effects = [e.effect for e in heard]
         for operation in allowed_operations(asked, front, world, repairs, effects):
             # A demanded repair may have to read a sealed segment past the counter.
-            for knows, cuts_sealed in (
-                (None, False),
-                (front, False),
-                (front, not repairs.demanded),
-            ):
-                ahead = ReplayingStores(asked, world, heard, knows, cuts_sealed=cuts_sealed)
-                found.append(ahead.behaviour(operation, *operation.run(front, asked.args, ahead)))
+            cuts = not repairs.demanded
+            stores = (
+                ReplayingStores(asked, world, heard),
+                ReplayingStores(asked, world, heard, front),
+                ReplayingStores(asked, world, heard, front, cuts_sealed=cuts),
+                # One page may pass the counter of one range, and stop at that of another.
+                ReplayingStores(asked, world, heard, front, cuts_sealed=cuts, spares_heard=True),
+            )
+            found += (
+                each.behaviour(operation, *operation.run(front, asked.args, each))
+                for each in stores
+            )
         found.extend(
             Behaviour((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)
         )
