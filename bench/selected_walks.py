@@ -33,12 +33,13 @@ from malachi_model.checker.conform.selected_walks import (
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.walks import POLICIES, VNODES, profiles_of_walk
 from malachi_model.checker.model.calls.calls import PROFILES, Mode
-from malachi_model.checker.model.calls.environment import new_backend
+from malachi_model.checker.model.calls.environment import ReadEffect, new_backend
 from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.findings.freedoms import keep_unlisted_heads
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from malachi_model.reference import refreshing
 from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.replies import Records
 
 WALKS, COST = 33, 75
 """How many walks of all profiles grow, and to which `Draft.cost`.
@@ -178,6 +179,29 @@ def without_idle_calls(draft: Draft) -> Scenario:
     return replace(draft.as_scenario(), steps=tuple(steps))
 
 
+def reads_below_a_copy(call: MadeCall) -> bool:
+    """Return whether a store answered a read with records that begin above the offset asked for.
+
+    That happens once a segment id is registered again with a lower start. The simulated store then
+    answers with the old copy, but a real one refuses (RDG-35), so no frontend has to expect it.
+    """
+    return any(
+        isinstance(each.effect, ReadEffect)
+        and isinstance(each.answer, Records)
+        and any((first.offset or 0) > each.effect.offset for first in each.answer.records[:1])
+        for each in call.did.exchanges
+    )
+
+
+def without_reads_below_a_copy(walk: Scenario) -> Scenario:
+    """Return a walk without the calls for which `reads_below_a_copy` holds."""
+    draft = Draft(Random(0), walk.world, [], Coverage())  # noqa: S311 - nothing is drawn
+    for step in walk.steps:
+        draft.add_step(step)
+    unreal = {call.steps - 1 for call in draft.calls if reads_below_a_copy(call)}
+    return replace(walk, steps=tuple(it for at, it in enumerate(walk.steps) if at not in unreal))
+
+
 def closing_steps(draft: Draft) -> tuple[Step, ...]:
     """Return `PLAIN_EXPIRY` if a head has expired in the draft: only both together show a bug."""
     drop = refreshing.drop_stale_active_segments
@@ -220,6 +244,7 @@ def build() -> None:
     mutants = survivors_of(every, drafts)
     killers = killing_drafts(builder, mutants)
     found += (shortest_killer(draft, mutant) for draft, mutant in killers.items())
+    found = [*map(without_reads_below_a_copy, found)]
     named = [replace(each, id=f"{PREFIX}{number}") for number, each in enumerate(found, 1)]
     lines = [json.dumps(line, separators=(",", ":")) for it in named for line in encode_walk(it)]
     (ROOT / "checker" / "conform" / FILE).write_text("\n".join(lines) + "\n", "utf-8")

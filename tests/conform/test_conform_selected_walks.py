@@ -10,7 +10,12 @@ import pytest
 from bench.blind_defects import text_with
 from bench.blind_frontends import failures_of
 from bench.checkouts import Checkout
-from bench.selected_walks import UNCOVERED, one_sided_conditions, surviving_mutants
+from bench.selected_walks import (
+    UNCOVERED,
+    one_sided_conditions,
+    surviving_mutants,
+    without_reads_below_a_copy,
+)
 from bench.walk_mutants import frontend_mutants
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
@@ -30,6 +35,7 @@ from malachi_model.checker.model.calls.repairs import READS, REPAIRS
 from malachi_model.checker.model.findings.freedoms import READINGS, compose_rules
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.freedoms import FREEDOMS
+from malachi_model.spec.replies import Eof
 
 MISTAKES = tomllib.loads(
     (Path(__file__).parents[1] / "data" / "frontend_defects.toml").read_text("utf-8")
@@ -52,7 +58,7 @@ def following(readings):
 
 
 def read_below_the_counter(original, front, *given):
-    """Asks a store for no record at or above the frontend's counter, as Malachi does."""
+    """Asks a store for no record at or above the frontend's counter."""
     *arguments, read_fun = given
 
     def read(broker, segment_id, offset, most):
@@ -62,7 +68,21 @@ def read_below_the_counter(original, front, *given):
     return original(front, *arguments, read)
 
 
+def begin_no_read_at_the_counter(original, front, *given):
+    """Reads past the frontend's counter only in a read that began below it."""
+    *arguments, read_fun = given
+
+    def read(broker, segment_id, offset, most):
+        is_below = offset < front.offsets.get(segment_id.range_id, 0)
+        return read_fun(broker, segment_id, offset, most) if is_below else Eof()
+
+    return original(front, *arguments, read)
+
+
 CORRECT = {
+    "begins no read at the counter": lambda: reference_adapter(
+        {**OPERATIONS, **{op: operation_with(op, begin_no_read_at_the_counter) for op in READS}}
+    ),
     "reads below the counter": lambda: reference_adapter(
         {**OPERATIONS, **{op: operation_with(op, read_below_the_counter) for op in READS}}
     ),
@@ -93,6 +113,7 @@ def test_a_walk_has_one_frontend_and_real_inputs_and_reads_back_from_its_lines()
     for walk in selected():
         assert walk.broker_count == 1
         assert realistic_scenario(walk) is walk
+        assert without_reads_below_a_copy(walk) == walk
         assert decode_walk(encode_walk(walk)) == walk
 
 
