@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from malachi_model.checker.conform import suite_run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
+from malachi_model.checker.conform.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.known_failures import Mistakes, SharedDefect
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits
 from malachi_model.checker.conform.mismatches import CauseKey
@@ -19,6 +20,7 @@ from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.suite_run import Bench
+from malachi_model.checker.model.findings.bugs import BUGS
 
 MOST = 40
 """The maximum number of failure causes for which a common defect is searched.
@@ -32,11 +34,35 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 
 
 def find_shared_defects(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
+    """Map failure causes to the known bugs of Malachi, or the seeded defects, that explain them.
+
+    A seeded defect is preferred if it also explains a cause that no known bug explains.
+    """
+    results = tuple(results)
+    bugs, seeded = find_known_bugs(results), find_seeded_defects(shortest_runs(results), level)
+    wider = {defect for key, defect in seeded.items() if key not in bugs}
+    return {**seeded, **{key: bug for key, bug in bugs.items() if seeded.get(key) not in wider}}
+
+
+def find_known_bugs(results: Iterable[suite_run.ScenarioResult]) -> Mistakes:
+    """Map a failure cause to a known bug of Malachi, if that explains each of its failures."""
+    names: dict[CauseKey, set[str]] = {}
+    for result in results:
+        for failure in result.failures:
+            names.setdefault(failure.finding.key, set()).add(failure.finding.bug)
+    found = {}
+    for key, (name, *others) in names.items():
+        if name and not others:
+            text = f"{BUGS[name].title}, as in Malachi's bug {name}"
+            found[key] = SharedDefect(name, text, SYMPTOMS[name].clause)
+    return found
+
+
+def find_seeded_defects(runs: Runs, level: Level) -> Mistakes:
     """Map failure causes to the seeded defects that reproduce two or more of them.
 
     The defect that explains the most is chosen first. Above `MOST` causes, none is tried.
     """
-    runs = shortest_runs(results)
     if not 1 < len(runs) <= MOST:
         return {}
     explained = {broker.name: recurring_causes(broker, runs, level) for broker in FAULTY_BROKERS}
@@ -54,6 +80,8 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
     for result in results:
         for failure in result.failures:
             key, steps = failure.finding.key, failure.steps or result.scenario.steps
+            if key != failure.finding.own_key:
+                continue  # a replay of this run would show its own cause
             if key not in runs or len(steps) < len(runs[key][1]):
                 runs[key] = result.scenario, steps
     return runs

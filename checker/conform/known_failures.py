@@ -166,8 +166,9 @@ def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure 
     An entry without `scenarios` also matches if it names the general clause for the wrong field
     instead of the specific clause.
     """
-    if finding.key in known:
-        return known[finding.key]
+    for key in (finding.own_key, finding.key):
+        if key in known:
+            return known[key]
     older = (known.get(each) for each in (finding.general_key, *sorted(finding.near)))
     return next((each for each in older if each is not None and each.scenarios is None), None)
 

@@ -98,10 +98,21 @@ class CallMismatch:
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
     near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
     """The causes of similar failures (same call and field) that shrinking came across."""
+    suspects: tuple[str, ...] = field(default=(), compare=False)
+    """The known bugs of Malachi that would explain the mismatch."""
+    bug: str = field(default="", compare=False)
+    """The first of these whose own scenarios the frontend fails too; empty if there is none."""
+    same_as: CauseKey | None = field(default=None, compare=False)
+    """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
 
     @property
     def key(self) -> CauseKey:
-        """The key with which this mismatch is looked up in the list of known failures."""
+        """The key by which this mismatch is grouped, and written to the list of known failures."""
+        return self.same_as or self.own_key
+
+    @property
+    def own_key(self) -> CauseKey:
+        """The key that this mismatch has if no known bug explains it."""
         return CauseKey(self.clause, self.signature, self.cause.rule)
 
     @property
@@ -110,7 +121,7 @@ class CallMismatch:
 
         Known failures that list no `scenarios` may use this key.
         """
-        return self.key._replace(clause=self.clause_of_place or self.clause)
+        return self.own_key._replace(clause=self.clause_of_place or self.clause)
 
     @property
     def crash_kind(self) -> str:

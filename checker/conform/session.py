@@ -9,6 +9,7 @@ from malachi_model.checker.conform import messages, mismatches, ways
 from malachi_model.checker.conform.breaches import with_specific_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.choices import consistent_behaviours
+from malachi_model.checker.conform.known_bugs import suspected_bugs
 from malachi_model.checker.conform.logged_views import command_log
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.mismatches import CallMismatch
@@ -198,7 +199,8 @@ class AdapterSession:
             self._replies[self._at] = turn.replies[0]
         if turn.finding is not None:
             finding = replace(turn.finding, broker=step.broker)
-            return with_specific_clause(finding, branches[0].front, ours)
+            finding = with_specific_clause(finding, branches[0].front, ours)
+            return replace(finding, suspects=suspected_bugs(finding, branches[0].front, ours))
         if not ended.branches:
             # It took what it need not take, and nothing is said of what came of it.
             self._branches.pop(step.broker, None)

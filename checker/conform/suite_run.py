@@ -14,7 +14,7 @@ from malachi_model.checker.conform.mismatches import CallMismatch, CauseKey, Out
 from malachi_model.checker.conform.oracles import OracleAnswers
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.probes import ProbeResults, RepairProbe, Seen, probes, run_probes
-from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.scenarios import Scenario, shipped_scenario
 from malachi_model.checker.conform.session import AdapterSession, greet
 from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.conform.steps import BrokerCall, Step
@@ -22,6 +22,7 @@ from malachi_model.checker.conform.variants import Repairs, missing_repair
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import Profile
+from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import View
 
@@ -108,6 +109,8 @@ class Bench:
     """
     found: ProbeResults | None = None
     """The results of the scenarios that detect the frontend's repairs; None until then."""
+    _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
+    """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _knowledge: OracleAnswers | None = None
@@ -139,6 +142,24 @@ class Bench:
         if self.found is None:
             self.found = run_probes(partial(why_unplayable, self.welcome()), play)
         return self.found
+
+    def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
+        """Return the cause with which the first scenario of a known bug of Malachi fails.
+
+        Return None unless each of the bug's scenarios fails with its symptom. They are played once.
+        """
+        if (name, level) not in self._bugs:
+            causes = [self._symptom_in(each, name, level) for each in BUGS[name].scenarios]
+            self._bugs[name, level] = causes[0] if all(causes) else None
+        return self._bugs[name, level]
+
+    def _symptom_in(self, scenario_id: str, bug: str, level: Level) -> CauseKey | None:
+        """Play a shipped scenario; return the cause of its failure if the bug would explain it."""
+        scenario = shipped_scenario(scenario_id)
+        if missing_features(self.welcome(), scenario):
+            return None
+        finding = self.play(scenario, scenario.steps, level).finding
+        return finding.key if finding is not None and bug in finding.suspects else None
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
         """Return a `Repairs` that allows the repairs detected so far, and requires `demanded`."""
@@ -322,6 +343,27 @@ class Trial:
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
         return finding if repair is None else replace(finding, clause=repair.clause)
 
+    def _with_known_bug(self, finding: CallMismatch) -> CallMismatch:
+        """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
+        for name in finding.suspects:
+            if cause := self.bench.cause_of_bug(name, self.level):
+                is_walk = self.scenario.id.startswith(WALK)
+                return replace(finding, bug=name, same_as=cause if is_walk else None)
+        return finding
+
+    def _of_other_bugs(
+        self, further: tuple[ShrunkFailure, ...], first: CallMismatch
+    ) -> tuple[ShrunkFailure, ...]:
+        """Return the further failures of a walk, without those that repeat a known bug."""
+        kept: list[ShrunkFailure] = []
+        seen = {first.bug}
+        for each in further:
+            finding = self._with_known_bug(each.finding)
+            if not finding.bug or finding.bug not in seen:
+                kept.append(replace(each, finding=finding))
+            seen.add(finding.bug)
+        return tuple(kept)
+
     def _play(self, steps: tuple[Step, ...]) -> PlayResult:
         """Play steps of this scenario at this trial's level."""
         return self.bench.play(self.scenario, steps, self.level)
@@ -356,8 +398,10 @@ class Trial:
             return self._stopped_result(first, found)
         small, near = self._shrink(self.scenario.steps, found)
         shown = self._play(small)
-        behind = tuple(self._further_failures(found))
+        further = tuple(self._further_failures(found))
         finding = replace(self._with_repair_clause(shown.finding or found, small), near=near)
+        finding = self._with_known_bug(finding)
+        behind = self._of_other_bugs(further, finding)
         level = self._retry_at_lower_levels(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
         return self._make_result(first, finding.outcome, level, finding=finding, **more)
@@ -365,9 +409,14 @@ class Trial:
     def _shrink(
         self, steps: tuple[Step, ...], finding: CallMismatch
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
-        """Shrink a failing run, if shrinking is on; return it with the failure causes seen."""
+        """Shrink a failing run, if shrinking is on; return it with the failure causes seen.
+
+        A walk that shows a known bug is only cut off: the bug's own scenario is its short run.
+        """
         if not self.is_shrunk:
             return steps, frozenset()
+        if self._with_known_bug(finding).same_as:
+            return steps[: finding.step + 1], frozenset()
         near: set[CauseKey] = set()
         scenario = replace(self.scenario, steps=steps)
         small = shrink_scenario(self.bench, scenario, finding, self.level, near)
@@ -380,7 +429,10 @@ class Trial:
         """
         if not self.scenario.id.startswith(WALK):
             return
-        causes, steps = {first.cause}, without_failing_step(self.scenario.steps, first)
+        causes, steps = (
+            {(first.cause, first.suspects)},
+            without_failing_step(self.scenario.steps, first),
+        )
         for _ in range(BEHIND):
             found = self._play(steps).finding
             if found is None:
@@ -390,10 +442,10 @@ class Trial:
                 if failure_signature(self._play(steps)) == found.signature:
                     yield ShrunkFailure(found, small)
                 return
-            if found.cause in causes:
+            if (found.cause, found.suspects) in causes:
                 steps = without_failing_step(steps, found, is_op_left_out=True)
                 continue
-            causes.add(found.cause)
+            causes.add((found.cause, found.suspects))
             small, near = self._shrink(small, found)
             shown = self._play(small).finding
             if shown is None or shown.signature != found.signature:

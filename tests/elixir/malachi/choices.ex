@@ -41,6 +41,7 @@ defmodule Malachi.Broker.Choices do
   @doc "[RDG-20] Up to which offset the start of an ancestor that was not read counts as lost."
   def below(_earliest, _held), do: 0
 
-  @doc "[RDG-20, RDG-23] What a page says of a stretch that it passed."
-  def told(skip), do: [skip]
+  @doc "[RDG-23] Whether the counter of an ancestor is its end."
+  def end_known?(offsets, marks, range),
+    do: is_map_key(offsets, range) and not unrecovered?(marks, range)
 end

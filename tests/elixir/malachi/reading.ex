@@ -113,9 +113,7 @@ defmodule Malachi.Broker.Reading do
     edges = for %{state: :sealed} = segment <- listed, do: Metadata.edge(segment)
     held = for %{state: :sealed} = segment <- Choices.readable(listed), do: Metadata.edge(segment)
 
-    known? =
-      is_map_key(stream.broker.offsets, range) and
-        not Choices.unrecovered?(stream.broker.unrecovered, range)
+    known? = Choices.end_known?(stream.broker.offsets, stream.broker.unrecovered, range)
 
     if listed == [] and not known? and offset > 0 do
       skip(stream, source, offset, :unknown)
@@ -133,14 +131,16 @@ defmodule Malachi.Broker.Reading do
   defp skip(stream, source, from, count) do
     own? = source == length(stream.sources) - 1
 
-    Choices.told(%Skip{
+    skip = %Skip{
       range_id: stream.range,
       source_range_id: Enum.at(stream.sources, source),
       from: from,
       offsets: count,
       origin: stream.origin,
       source: if(own?, do: :self, else: :ancestor)
-    })
+    }
+
+    [skip]
   end
 
   defp earliest(stream, source) do

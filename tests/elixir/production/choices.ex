@@ -51,7 +51,6 @@ defmodule Malachi.Broker.Choices do
   def below(_earliest, []), do: 0
   def below(earliest, _held), do: earliest
 
-  # Faulty: a loss of unknown size is not told.
-  def told(%{offsets: :unknown}), do: []
-  def told(skip), do: [skip]
+  # Faulty: the 0 of an unrecovered ancestor counts as its end, so no unknown loss is told there.
+  def end_known?(offsets, _marks, range), do: is_map_key(offsets, range)
 end

@@ -1,0 +1,90 @@
+"""Recognises a mismatch as a symptom of one of Malachi's known bugs (`findings/bugs.toml`).
+
+A long walk meets one bug in many calls, and the first field that differs is another one each time.
+So a symptom is recognised by the state in which the bug acts. That alone proves nothing: it counts
+only for a frontend that also fails each handwritten scenario of the bug with such a symptom.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.model.calls.calls import Arguments
+from malachi_model.checker.model.calls.repairs import READS
+from malachi_model.checker.model.defects.reading import sources_of
+from malachi_model.checker.model.findings.freedoms import entry_of
+from malachi_model.reference.controlplane import segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.replies import MetadataUnavailable, NoSuchSegment, Refusal
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import Cursor, Offset, Page, RangeId, State
+
+
+def _places_ahead(front: Frontend, args: Arguments) -> dict[RangeId, Offset]:
+    """Map each range that a read may reach to the offset at which it begins there."""
+    if "offset" in args:
+        return {args["range"]: args["offset"]}
+    cursor = args.get("cursor")
+    at = cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))
+    ahead = sources_of(front, args["range"])[at.source :]
+    return {each: at.offset if each == ahead[0] else Offset(0) for each in ahead}
+
+
+def _passes_unrecovered_ancestor(finding: CallMismatch, front: Frontend, args: Arguments) -> bool:
+    """Return whether a page lacks the refusal or the skip that an unrecovered ancestor needs."""
+    page = finding.observed
+    if not isinstance(page, Page) or args["range"] in front.unrecovered:
+        return False
+    due = finding.allowed[0]
+    unknown = {
+        skip.source_range_id
+        for skip in (due.skips if isinstance(due, Page) else ())
+        if skip.offsets is None and skip not in page.skips
+    }
+    return isinstance(due, MetadataUnavailable) or not unknown.isdisjoint(front.unrecovered)
+
+
+def _meets_gap_before_empty(finding: CallMismatch, front: Frontend, args: Arguments) -> bool:
+    """Return whether a read has missing offsets ahead of it, and then a segment of length 0."""
+    if finding.op not in READS or isinstance(finding.observed, Refusal):
+        return False
+    for range_id, offset in _places_ahead(front, args).items():
+        listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
+        segments = sorted((each for _, each in listed), key=lambda each: each.start_offset)
+        edges = (offset, *(max(offset, edge_of(each) or 0) for each in segments))
+        for edge, segment in zip(edges, segments, strict=False):
+            if segment.length == 0 and edge < segment.start_offset:
+                return True
+    return False
+
+
+def _fails_for_expired_fence(finding: CallMismatch, front: Frontend, args: Arguments) -> bool:
+    """Return whether `record_fence` fails for a segment that is gone, but active in the view."""
+    if finding.op != "record_fence" or not isinstance(finding.observed, NoSuchSegment):
+        return False
+    segment = entry_of(front, args["roll"].segment_id)
+    return segment is not None and segment.state is State.ACTIVE
+
+
+class Symptom(NamedTuple):
+    """How a bug shows in one call."""
+
+    clause: str
+    """The clause that the bug breaks, whichever field of the reply differs first."""
+    is_shown: Callable[[CallMismatch, Frontend, Arguments], bool]
+
+
+SYMPTOMS: Mapping[str, Symptom] = {
+    "mute-ancestor": Symptom("RDG-41", _passes_unrecovered_ancestor),
+    "gap-before-empty": Symptom("RDG-5", _meets_gap_before_empty),
+    "expired-fence": Symptom("ROL-28", _fails_for_expired_fence),
+}
+"""The symptom of each bug that has scenarios, by the bug's name."""
+
+
+def suspected_bugs(finding: CallMismatch, before: Frontend, args: Arguments) -> tuple[str, ...]:
+    """Return the names of the bugs that would explain a wrong reply of a frontend in this state."""
+    if finding.outcome != "fail/reply":
+        return ()
+    return tuple(name for name, each in SYMPTOMS.items() if each.is_shown(finding, before, args))
