@@ -231,6 +231,18 @@ def refresh_reverts_topic(it: Installed, cluster: Cluster) -> bool:
     )
 
 
+@detects("older-read", "no-replay")
+def refresh_forgets_own_segment(it: Installed, cluster: Cluster) -> bool:
+    """Return whether a refresh dropped a listed segment that the frontend registered meanwhile."""
+    own = (each.segment_id for each in it.replayed if isinstance(each, commands.RegisterSegment))
+    return any(
+        _listed_segment(it.before, each)
+        and _listed_segment(cluster.control, each)
+        and not _listed_segment(it.view, each)
+        for each in own
+    )
+
+
 @detects("unread-vnode", "keep-topics")
 def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh dropped a topic that the control plane still has."""

@@ -386,6 +386,17 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
 
 
 RARE_HARMS = {
+    ("refused-command", "no_loss_is_told_that_did_not_happen"): (
+        "run:messages=apart,steps=1: f1 produces a0 at once; 2: f1 rolls at once;"
+        " 3: f1 produces c0 at once; 4: f1 rolls at once; 5: f1 produces d0 at once;"
+        " 6: t begins to move to a new vnode; 7: f1 drops r0.s1; 8: the consumer reads through f1"
+    ),
+    ("older-read", "no_consumer_is_caught_up_while_records_are_stored"): (
+        "run:messages=apart,steps=1: f1 creates u at once; 2: f1 splits r0 of u; 3: f1 refreshes;"
+        " 4: f1 refreshes; 5: f1 produces a2 to u at once; 3: goes on;"
+        " 6: f1 merges r2 of u and r1 of u at once, but seal_segment gets no answer; 4: goes on;"
+        " 7: consumer 6 reads a page of 3 in u through f1"
+    ),
     ("returning-primary", "every_loss_is_told"): (
         "run:brokers=3,replicas=3,messages=apart,steps=1: f2 produces a0 at once;"
         " 2: f2 rolls at once; 3: f2 produces c0 d3 at once; 4: f2 splits r0 at once;"
