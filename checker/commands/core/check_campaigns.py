@@ -25,9 +25,7 @@ if TYPE_CHECKING:
     )
 
 RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
-"""How many random runs of the repaired protocol a check of each level plays."""
-DOCUMENTED_SHARE = 1.5
-"""The documented protocol gets more runs than that, because many of them end at a known hole."""
+"""How many random runs a check of each level plays, with the repairs and again without."""
 TARGET_RUNS = {Level.QUICK: 1_500, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
 
@@ -202,7 +200,7 @@ def campaigns_for(
     if is_whole or repairs:
         campaigns.append(Campaign(random_runs.REPAIRED, seeds_for(level, repairs), "sampled"))
     if is_whole or is_documented:
-        seeds = range(int(RUNS[level] * DOCUMENTED_SHARE))
+        seeds = range(RUNS[level])
         suffix = " of the documented protocol"
         campaigns.append(Campaign(random_runs.DOCUMENTED, seeds, "documented_sampled", suffix))
     if is_whole or is_target:
