@@ -386,6 +386,10 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
 
 
 RARE_HARMS = {
+    ("stale-replay", "no_request_fails_without_a_cause"): (
+        "run:brokers=3,replicas=3,racks=a b c,messages=apart,steps=1: f2 binds t to zones at once;"
+        " 2: f1 binds t to undefined; 3: f2 refreshes at once; 4: f2 produces a0 at once"
+    ),
     ("refused-command", "no_loss_is_told_that_did_not_happen"): (
         "run:messages=apart,steps=1: f1 produces a0 at once; 2: f1 rolls at once;"
         " 3: f1 produces c0 at once; 4: f1 rolls at once; 5: f1 produces d0 at once;"
