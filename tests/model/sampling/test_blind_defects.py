@@ -4,6 +4,8 @@ import pytest
 
 from bench.blind_defects import DEFECTS, broken_invariant, text_with
 from bench.checkouts import ROOT, Checkout
+from malachi_model.checker.commands.core.check_campaigns import RUNS
+from malachi_model.checker.model.scopes.scope_types import Level
 
 BY_NAME = {each["name"]: each for each in DEFECTS}
 RARE = (
@@ -20,11 +22,11 @@ OF_DOCUMENTED_RUNS = (
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", RARE)
-def test_the_first_thousand_runs_catch_the_defect(name, tmp_path):
+def test_the_default_runs_catch_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)
 
     with copy.edited(defect["file"], text_with(defect, ROOT)):
-        found = broken_invariant(copy, "simulate", "--repaired", "--walks", "1000")
+        found = broken_invariant(copy, "simulate", "--repaired", "--walks", str(RUNS[Level.QUICK]))
 
     assert " in seed " in found
     unedited = copy.run("simulate", "--repaired", "--walks", "1", "--seed", found.split()[-1])
