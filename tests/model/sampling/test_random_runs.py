@@ -386,6 +386,12 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
 
 
 RARE_HARMS = {
+    ("refused-command", "no_record_outlives_its_retention"): (
+        "run:brokers=5,replicas=2,frontends=3,leaders=hashed,messages=apart,steps="
+        "1: f2 produces aaa0 aab0 at once, but it misses b4; 2: b3 stops;"
+        " 3: f3 hears that the brokers are b1 b2 b4 b5; 4: f1 rolls at once;"
+        " 5: f3 produces baa_ at once, but it misses b5"
+    ),
     ("stale-replay", "no_request_fails_without_a_cause"): (
         "run:brokers=3,replicas=3,racks=a b c,messages=apart,steps=1: f2 binds t to zones at once;"
         " 2: f1 binds t to undefined; 3: f2 refreshes at once; 4: f2 produces a0 at once"
@@ -425,4 +431,5 @@ def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invarian
 
     assert invariant in harmed.broken
     assert documented.tolerance.holes_of(invariant, harmed.history.holes) == (hole,)
-    assert (repaired.unmet, repaired.broken) == ({}, frozenset())
+    assert repaired.is_audited
+    assert not repaired.broken
