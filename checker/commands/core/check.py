@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     "level",
     flag_value=Level.DEEP,
     type=Level,
-    help="Also search the larger scopes, and those in the mode authoritative, and play 20"
+    help="Also search the larger scopes, and those in the mode authoritative, and play at least 20"
     " times the random runs. It takes some minutes.",
 )
 @click.option(
