@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.model.network.nodes import Node
+from malachi_model.checker.support.differences import differences, shown
 from malachi_model.reference.target.messages import Message, Sends
 from malachi_model.reference.target.values import Address
 
@@ -35,13 +36,13 @@ def expect(step: Step[Node, object], due: Sequence[Due] = (), **changes: object)
     before, after = step.before, step.after
     for name, wanted in changes.items():
         if getattr(after, name) != wanted:
-            return f"is left with a wrong `{name}`"
+            return f"is left with a wrong {_first_difference(name, wanted, getattr(after, name))}"
     if after is not before:
         for name in before.__slots__:
             if name not in changes:
                 found, kept = getattr(after, name), getattr(before, name)
                 if found is not kept and found != kept:
-                    return f"changes its `{name}` without a cause"
+                    return f"changes, without a cause, its {_first_difference(name, kept, found)}"
     return None if step.sends == tuple(due) else difference(step.sends, due)
 
 
@@ -61,3 +62,10 @@ def difference(sent: Sequence[Due], due: Sequence[Due]) -> str | None:
     for to, message in missing:
         return f"does not send {type(message).__name__} to {to}"
     return None
+
+
+def _first_difference(name: str, wanted: object, found: object) -> str:
+    """Name the innermost place at which a field of a node is wrong, with both values."""
+    for path, due, actual in differences(wanted, found, name):
+        return f"`{path}`: it is {shown(actual)}, and should be {shown(due)}"
+    return f"`{name}`"
