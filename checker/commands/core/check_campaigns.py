@@ -162,7 +162,8 @@ class Campaigns:
 
     def lines(self) -> list[str]:
         """Return how many runs of each protocol were played, and whether one broke an invariant."""
-        return [line for each in self.results for line in each.lines()]
+        played = (it for it in self.results if it.tally.runs or self.failed_run is None)
+        return [line for each in played for line in each.lines()]
 
     def race_lines(self) -> Iterator[str]:
         """Yield the table of the races that the target's runs reached, if it has a result."""
