@@ -81,9 +81,17 @@ def _receive(coordinator: Coordinator, message: ToCoordinator) -> Stepped:
             inventories = coordinator.inventories.set(disk.broker, message)
             return replace(coordinator, inventories=inventories), ()
         case Moved(_, ring):
-            return replace(coordinator, joined=coordinator.joined | ring), ()
+            return hear_of_vnodes(coordinator, ring)
         case Fenced():
             return hear_fence(coordinator, message)
+
+
+def hear_of_vnodes(coordinator: Coordinator, ring: Ring) -> Stepped:
+    """[TGT-46] Note the vnodes of a ring, and ask those that are new for their topics."""
+    after = replace(coordinator, joined=coordinator.joined | ring)
+    # If it waited for the next tick, a vnode split would delay each failover by a whole round.
+    new = sorted(ring - coordinator.ring)
+    return after, tuple(Send(vnode, ListTopics(after.ring)) for vnode in new)
 
 
 def tick(coordinator: Coordinator, event: Tick) -> Stepped:

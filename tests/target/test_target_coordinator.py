@@ -80,6 +80,14 @@ def in_racks(racks, min_domains=None):
     return {"attributes": attributes, "default_policy": Policy("rack", min_domains)}
 
 
+def test_a_new_vnode_is_asked_at_once_and_a_known_one_is_not():
+    """[TGT-46] Waiting for a tick left a head on a dead primary for a round too long."""
+    node, ring = informed(None), frozenset({"v1", "v2"})
+
+    assert node.gets(Moved(None, ring)) == [Send("v2", ListTopics(ring))]
+    assert node.gets(Moved(None, ring)) == []
+
+
 def test_a_tick_asks_every_known_vnode_and_every_broker():
     """[TGT-46]"""
     node, ring = informed(None), frozenset({"v1", "v2"})

@@ -28,13 +28,15 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 def a_coordinator_only_notes_a_report(
     step: Step[Coordinator, Delivery[m.View | m.Inventory | m.Moved]],
 ) -> str | None:
-    """[TGT-46] A coordinator keeps the last view and inventory, and each vnode that it hears of."""
+    """[TGT-46] A coordinator keeps the last view and inventory, and asks each new vnode at once."""
     before, report = step.before, step.event.message
     if isinstance(report, m.Inventory):
         return expect(step, inventories=before.inventories.set(report.disk.broker, report))
     if isinstance(report, m.View):
         return expect(step, views=before.views.set(report.topic.name, report.topic))
-    return expect(step, joined=before.joined | report.ring)
+    ring = before.settings.first_ring | before.joined
+    due = [(vnode, m.ListTopics(ring | report.ring)) for vnode in sorted(report.ring - ring)]
+    return expect(step, due, joined=before.joined | report.ring)
 
 
 def a_coordinator_seals_where_a_majority_is_fenced(
