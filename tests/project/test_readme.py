@@ -63,7 +63,7 @@ def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
     assert f"We ran {evidence['run']} of the {len(BUGS)} on" in PAGE_OF_BUGS
     assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in PAGE_OF_BUGS
     assert f"has {len(HOLES)} holes" in PAGE_OF_BUGS
-    assert f"Malachi can reach {reachable} of them" in PAGE_OF_BUGS
+    assert f"can run into {reachable} of the {len(HOLES)}" in PAGE_OF_BUGS
     assert f"[{len(REPAIRS)} repairs]" in PAGE_OF_BUGS
 
 
