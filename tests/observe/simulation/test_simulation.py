@@ -270,7 +270,7 @@ def test_a_broken_invariant_is_attributed_to_its_hole(lines, invariant, finding,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "hole"), [(1009, "moved-head"), (1122, "unread-vnode")])
+@pytest.mark.parametrize(("seed", "hole"), [(1009, "moved-head"), (1102, "unread-vnode")])
 def test_a_rare_breach_belongs_to_its_hole_and_to_no_finding_of_another(seed, hole, capsys):
     _, report = reported(capsys, "--seed", seed)
 
