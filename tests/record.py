@@ -35,8 +35,8 @@ NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/model/scopes/layers.txt", "checker/model/scopes/counts.txt"),
     *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
-    "checker/model/findings/recorded_rules.zip",
 )
+RULES_FILE = "checker/model/findings/recorded_rules.zip"
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""
 
@@ -159,7 +159,7 @@ def record_sizes(limit: int | None) -> int:
 def main(limit: int | None = None) -> str | None:
     """Record the sizes, the listed mutants, the pictures and pages; return why not, or None."""
     try:
-        with restored_on_error([ROOT / each for each in RECORDS]):
+        with restored_on_error([ROOT / each for each in (*RECORDS, RULES_FILE)]):
             left = record_sizes(limit)
     except RefusedError as error:
         return f"nothing is recorded: {error}"
