@@ -7,6 +7,7 @@ from bench.checkouts import ROOT, Checkout
 from malachi_model.checker.commands.core.check_campaigns import RUNS
 from malachi_model.checker.model.scopes.scope_types import Level
 
+DEFAULT_RUNS = str(RUNS[Level.QUICK])  # read before a fixture sets it to 0
 BY_NAME = {each["name"]: each for each in DEFECTS}
 RARE = (
     "whole-copy-by-length",
@@ -26,7 +27,7 @@ def test_the_default_runs_catch_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)
 
     with copy.edited(defect["file"], text_with(defect, ROOT)):
-        found = broken_invariant(copy, "simulate", "--repaired", "--walks", str(RUNS[Level.QUICK]))
+        found = broken_invariant(copy, "simulate", "--repaired", "--walks", DEFAULT_RUNS)
 
     assert " in seed " in found
     unedited = copy.run("simulate", "--repaired", "--walks", "1", "--seed", found.split()[-1])
