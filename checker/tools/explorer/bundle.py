@@ -40,6 +40,8 @@ SECONDS = 120
 WEB = Path(__file__).parent / "web"
 STAND_INS = {
     "malachi_model/__init__.py": "",
+    # A browser cannot start the process that plays the recorded rules.
+    "malachi_model/checker/support/recorded_rules.py": "def are_rules_edited(): return False",
     "resource.py": "",
     "click.py": "class ClickException(Exception): ...\n",
     "orjson.py": (
@@ -99,7 +101,7 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
 
     Of the conformance scenarios, it has only those that show a bug.
     """
-    content = dict(STAND_INS)
+    content: dict[str, str] = {}
     scenarios = {name for bug in BUGS.values() for name in bug.scenarios}
     for package in ("spec", "reference", "checker"):
         root = Path(str(files(f"malachi_model.{package}")))
@@ -115,7 +117,7 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
         content[file] = subjects.counterexample_case(found, trace)
     made = BytesIO()
     with ZipFile(made, "w") as archive:
-        for name, text in sorted(content.items()):
+        for name, text in sorted({**content, **STAND_INS}.items()):
             archive.writestr(ZipInfo(name), text)
     return made.getvalue()
 
