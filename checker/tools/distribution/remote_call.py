@@ -12,7 +12,7 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from queue import Empty, SimpleQueue
+from queue import Empty, Queue
 from threading import Thread
 
 from malachi_model.checker.support.checkouts import INSTALLED
@@ -28,7 +28,8 @@ def main() -> None:
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     if not INSTALLED.is_relative_to(Path(sys.argv[1]).resolve()):
         sys.exit(f"its Python imports the rules in {INSTALLED}, not those that were sent")
-    news: SimpleQueue[str | bytes] = SimpleQueue()
+    # A SimpleQueue waits for ever if a signal, such as the watchdog's, comes as its timeout ends.
+    news: Queue[str | bytes] = Queue()
     sender = Thread(target=_report_then_exit, args=(os.dup(1), news), daemon=True)
     os.dup2(2, 1)  # a rule may print
     sender.start()
@@ -46,7 +47,7 @@ def main() -> None:
     sender.join()
 
 
-def _report_then_exit(pipe: int, news: "SimpleQueue[str | bytes]") -> None:
+def _report_then_exit(pipe: int, news: Queue[str | bytes]) -> None:
     """Write the latest progress to a pipe every second, then the outcome, and end the process."""
     try:
         with os.fdopen(pipe, "wb") as stream:

@@ -230,8 +230,10 @@ def hanging_check(dask, copy, patience):
         ) as process,
     ):
         try:
+            deadline = time.monotonic() + 120
             while not sign.exists():
                 assert process.poll() is None, process.communicate()
+                assert time.monotonic() < deadline, "no worker has begun the search"
                 time.sleep(0.05)
             yield process
         finally:
