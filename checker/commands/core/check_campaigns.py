@@ -24,12 +24,11 @@ if TYPE_CHECKING:
         TargetProtocol,
     )
 
-RUNS = {Level.QUICK: 600, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
-"""How many random runs of the repaired protocol a check of each level plays."""
+RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+"""How many random runs of the repaired protocol a check of each level plays, and as many of the
+documented one."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
-DOCUMENTED_SHARE = 5 / 3
-"""The documented protocol gets more runs than the repaired one: many end early, at a known hole."""
 
 
 @dataclass(slots=True)
@@ -203,7 +202,7 @@ def campaigns_for(
     if is_whole or repairs:
         campaigns.append(Campaign(random_runs.REPAIRED, seeds_for(level, repairs), "sampled"))
     if is_whole or is_documented:
-        seeds = range(round(RUNS[level] * DOCUMENTED_SHARE))
+        seeds = range(RUNS[level])
         suffix = " of the documented protocol"
         campaigns.append(Campaign(random_runs.DOCUMENTED, seeds, "documented_sampled", suffix))
     if is_whole or is_target:

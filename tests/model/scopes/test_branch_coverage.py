@@ -4,6 +4,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
+from malachi_model.checker.commands.core.check_campaigns import RUNS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
 from malachi_model.checker.model.cluster.settings import UNRELIABLE
@@ -20,8 +21,8 @@ pytestmark = pytest.mark.slow
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
 """Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
-RUNS = 300
-"""The first random runs of `check` add the faults and the third acts."""
+SEEDS = range(RUNS[Level.QUICK])  # read before a fixture sets it to 0
+"""The random runs of `check` add the faults and the third acts."""
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),
@@ -74,7 +75,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
             assert scope_named(name).is_searched_at(Level.DEEP)
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
             assert search(scope_named(fewer).build()).verdict == "holds"
-        assert Sample(frozenset(REPAIRS), range(RUNS)).play().failing is None
+        assert Sample(frozenset(REPAIRS), SEEDS).play().failing is None
 
 
 @pytest.mark.long
@@ -82,8 +83,8 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
     usual_mix = drawing.draw_mix
 
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):
-        repaired = Sample(frozenset(REPAIRS), range(600)).play()
-        documented = Sample(frozenset(), range(300)).play()
+        repaired = Sample(frozenset(REPAIRS), SEEDS).play()
+        documented = Sample(frozenset(), SEEDS).play()
         for repairs, names, faults in RARE_MIXES:
             mix = {"acts": [ACTS[it] for it in names], "faults": faults, "fault_rate": 0.5}
             mix["troubled"] = {ACTS[names[0]].kind}
@@ -92,6 +93,6 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
             )
             assert Sample(frozenset(repairs), range(100)).play().failing is None
 
-    assert (repaired.runs, repaired.failing, repaired.holes) == (600, None, {})
-    assert (documented.runs, documented.failing) == (300, None)
+    assert (repaired.runs, repaired.failing, repaired.holes) == (len(SEEDS), None, {})
+    assert (documented.runs, documented.failing) == (len(SEEDS), None)
     assert len(documented.holes) >= 8
