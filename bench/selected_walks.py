@@ -1,16 +1,20 @@
 """Build the selected walks of `conform run`, and write them with what they leave uncovered.
 
-    python -m bench.selected_walks
+    python -m bench.selected_walks [--survivors]
 
 A walk begins with calls of a script or a random run of the cluster, or in a drawn cluster. Then it
 grows move by move: of several drawn moves, it takes the one that covers most for its time
 (`conditions.py`, `circumstances.py`). At last each mutant that survives is tried on the openings
 and moves that were not taken, and one that kills it becomes a walk too.
 
-It takes about five CPU minutes.
+It takes about five CPU minutes. `--survivors` builds nothing, and prints the mutants that pass the
+shipped scenarios and walks.
 """
 
+import argparse
 import json
+import os
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from random import Random
@@ -29,6 +33,8 @@ from malachi_model.checker.conform.selected_walks import (
     PREFIX,
     decode_walk,
     encode_walk,
+    selected_walk,
+    selected_walk_names,
 )
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.walks import POLICIES, VNODES, profiles_of_walk
@@ -278,5 +284,21 @@ def surviving_mutants(scenarios: Iterable[Scenario], mutants: Iterable[Mutant]) 
     return survivors_of(mutants, drafts)
 
 
+def main() -> None:
+    """Build the walks, or print their survivors."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--survivors", action="store_true")
+    options = parser.parse_args()
+    # A mutant may look at only some entries of a map, and their order depends on the hash seed.
+    if os.environ.get("PYTHONHASHSEED") != "0":
+        os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})  # noqa: S606 - this program
+    if not options.survivors:
+        build()
+        return
+    scenarios = [*shipped_scenarios(), *map(selected_walk, selected_walk_names())]
+    for mutant in surviving_mutants(scenarios, frontend_mutants()):
+        print(mutant.name)
+
+
 if __name__ == "__main__":
-    build()
+    main()

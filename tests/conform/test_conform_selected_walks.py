@@ -1,6 +1,8 @@
 """The selected walks: correct frontends pass, subtle mistakes fail, and they are up to date."""
 
 import json
+import subprocess
+import sys
 import tomllib
 from contextlib import ExitStack
 from pathlib import Path
@@ -9,14 +11,12 @@ import pytest
 
 from bench.blind_defects import text_with
 from bench.blind_frontends import failures_of
-from bench.checkouts import Checkout
+from bench.checkouts import ROOT, Checkout
 from bench.selected_walks import (
     UNCOVERED,
     one_sided_conditions,
-    surviving_mutants,
     without_reads_below_a_copy,
 )
-from bench.walk_mutants import frontend_mutants
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.defensive import realistic_scenario
@@ -163,9 +163,10 @@ def test_every_condition_of_a_frontend_comes_out_in_several_ways_or_is_listed():
 def test_every_mutant_of_a_frontend_is_killed_or_is_listed():
     listed = json.loads(UNCOVERED.read_text("utf-8"))["mutants"]
 
-    found = surviving_mutants([*shipped_scenarios(), *selected()], frontend_mutants())
+    command = [sys.executable, "-m", "bench.selected_walks", "--survivors"]
+    found = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
 
-    assert sorted({each.name for each in found} - {*listed}) == [], STALE
+    assert found.stdout.split() == listed, STALE
 
 
 @pytest.mark.slow
