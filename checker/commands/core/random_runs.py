@@ -4,11 +4,12 @@ import json
 import math
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count, takewhile
 from pathlib import Path
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.scope_runs import format_state, model_of_run
@@ -112,8 +113,16 @@ class Sampled:
         """Shrink the failing run, and return it as a scope of one run; None if none failed."""
         if (seed := self.tally.failing) is None:
             return None
-        name = name_of_run(self.protocol.shrink_run(seed), self.protocol.repairs)
-        scope = scope_with(name, f"the random run of seed {seed}, shrunk")
+        run = self.protocol.shrink_run(seed)
+        # A search judges more invariants than most random runs do, so it can fail before the end.
+        if (trace := search(self._scope_of(run).build()).trace) is not None:
+            run = replace(run, steps=run.steps[: len(trace.moves)] or run.steps)
+        return self._scope_of(run)
+
+    def _scope_of(self, run: Script) -> Scope:
+        """Return the scope that consists of a shrunk form of the failing run."""
+        name = name_of_run(run, self.protocol.repairs)
+        scope = scope_with(name, f"the random run of seed {self.tally.failing}, shrunk")
         assert scope is not None, "the name of a run can be read"
         return scope
 

@@ -9,6 +9,7 @@ import click
 from click.core import ParameterSource
 
 from malachi_model.checker.commands import options
+from malachi_model.checker.commands.core.check_report import edit_lines
 from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
 from malachi_model.checker.model.cases.case_types import Setup
@@ -31,6 +32,7 @@ from malachi_model.checker.search.graph import (
 )
 from malachi_model.checker.search.simulation import WalkReport, simulate
 from malachi_model.checker.search.traces import trace_of_moves
+from malachi_model.checker.support import edits
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -197,6 +199,8 @@ def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
     kept = counted(len(report.trace.moves), "step")
     say(f"  a walk of {counted(report.walked or 0, 'step')} broke an invariant; {kept} are enough:")
     say(counterexamples.trace_report(scope, report.trace, again))
+    for line in edit_lines(edits.edited_definitions()):
+        say(line)
 
 
 def walk_json(scope: Scope, report: WalkReport) -> dict[str, object]:

@@ -7,12 +7,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.commands.core import random_runs
+from malachi_model.checker.commands.core.check_report import edit_lines, failure_lines
 from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.sampling.campaign import Protocol, Tally, TargetProtocol
 from malachi_model.checker.model.scopes.naming import RUN
 from malachi_model.checker.report import counterexamples, target_runs
+from malachi_model.checker.support import edits
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
@@ -137,13 +139,13 @@ def show_runs(sampled: Sampled, folder: Path | None) -> Shown:
     unfired = [it for it in ACTS if ACTS[it].kind and it not in tally.reached]
     if failure is None:
         return Shown(RUN, lines, unfired)
-    trace = sampled.confirm(failure, folder).trace
-    assert trace is not None
-    lines.append(counterexamples.trace_report(failure, trace, failure.command))
+    report = sampled.confirm(failure, folder)
+    assert report.trace is not None
+    lines += failure_lines([(failure, report)], is_named=True)
     if folder is not None:
         stem = folder / f"seed-{tally.failing}"
         lines.append(f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt")
-    as_json = counterexamples.trace_json(counterexamples.displayed_trace(failure, trace))
+    as_json = counterexamples.trace_json(counterexamples.displayed_trace(failure, report.trace))
     return Shown(failure.name, lines, unfired, as_json)
 
 
@@ -154,6 +156,7 @@ def show_target_runs(sampled: TargetSampled, folder: Path | None, *, is_verbose:
     if failure is None:
         return Shown("target", lines, [])
     lines += target_runs.counterexample_lines(failure)
+    lines += edit_lines(edits.edited_definitions())
     if folder is not None:
         lines.append(f"Saved as a case in {sampled.save(failure, folder)}")
     return Shown("target", lines, [], target_runs.counterexample_json(failure))
