@@ -32,6 +32,7 @@ from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.suite_run import ScenarioResult
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
+from tests.support.conformance import SERVE
 
 HOSTILE = "<script>alert(1)</script> ]]> & \x00\x1b[31m | `x` \n::error::"
 LINES: tuple[Line, ...] = (("<", {"type": "reply", "id": 1, "value": HOSTILE}),)
@@ -400,3 +401,21 @@ def test_a_list_with_a_known_failure_that_has_expired_is_no_success(
 )
 def test_each_claim_that_the_releases_stored_is_put_in_words(claim, words):
     assert claim_in_words(claim) == words
+
+
+@pytest.mark.slow
+def test_a_profile_that_stays_at_l0_names_a_scenario_that_fails_at_l1(capsys):
+    scenario = "roll-the-counter-is-set-back"
+    served = ["--", *SERVE, "--wrong=D09"]
+
+    def printed(*options):
+        run(["conform", "run", "--only", scenario, *options, *served])
+        return capsys.readouterr().out
+
+    said = printed()
+    assert "1 fail/state; reaches L0" in said
+    assert (
+        f"only L0 in roll, because of a wrong reply in {scenario} (see it with --level L1)" in said
+    )
+    assert f"{scenario}: fail/reply" in printed("--level", "L1")
+    assert "only L0 was judged" in printed("--level", "L0")

@@ -1,8 +1,10 @@
 """Formats a run for the terminal."""
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from malachi_model.checker.conform.known_failures import CheckedResult, unscoped_warning
+from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.phrases import step_lines
 from malachi_model.checker.conform.reports.open_holes import hole_lines, required_repair_lines
@@ -11,6 +13,7 @@ from malachi_model.checker.conform.reports.summary import (
     Summary,
     causes_line,
     counts_line,
+    profile_levels,
     profile_lines,
 )
 from malachi_model.checker.conform.selected_walks import PREFIX as SELECTED
@@ -34,6 +37,8 @@ CHECKED = {
     "L3": "replies, requests and state",
 }
 """What each conformance level compares with the specification."""
+WRONG_AT = {"L1": "a wrong reply", "L2": "a wrong request", "L3": "a wrong state"}
+"""What is wrong in a scenario that fails at a level, and passes at the one below."""
 
 
 def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
@@ -85,7 +90,33 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
         yield from hole_lines(summary.probed)
     yield from required_repair_lines(summary.repairs)
     yield from summary.gaps
+    yield from low_level_lines(summary)
     yield f"level reached: {summary.level_reached}"
+
+
+def low_level_lines(summary: Summary) -> Iterator[str]:
+    """Yield why profiles reach a lower level than the run was judged at, or why that is L0."""
+    results = [each.result for each in summary.weighed]
+    reached = profile_levels(
+        (it.level, it.lacks or it.scenario.reported_profiles) for it in results
+    )
+    if summary.level == "L0":
+        yield "only L0 was judged, as the adapter's welcome or --level asks: try --level L1"
+    for height, (level, higher) in enumerate(pairwise(LEVELS)):
+        if level == summary.level:
+            return
+        profiles = [each for each in PROFILES if reached.get(each) == height]
+        failing = [
+            each.scenario.id
+            for each in results
+            if each.level == level and not set(profiles).isdisjoint(each.scenario.reported_profiles)
+        ]
+        if failing:
+            which = failing[0] + (f" and {len(failing) - 1:,} more" if failing[1:] else "")
+            yield (
+                f"only {level} in {', '.join(profiles)}, because of {WRONG_AT[higher]} in {which}"
+                f" (see it with --level {higher})"
+            )
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
