@@ -11,6 +11,8 @@ OVERVIEW = "spec/index.md"
 LIVE = "docs/reference/live.md"
 PROMISES = "docs/reference/promises.md"
 ITALIC = re.compile(r"(?<![*\w])\*(\w[\w -]*)\*(?!\*)")
+ENDINGS = (("s", ""), ("es", ""), ("ies", "y"), ("d", ""), ("ed", ""), ("ing", ""), ("ing", "e"))
+"""The regular endings of English words, each with what it replaces."""
 
 Definitions = Mapping[str, tuple[tuple[str, str], ...]]
 """For each word, the (label, text) pairs that describe it."""
@@ -67,6 +69,13 @@ def word_definitions() -> Definitions:
     for word, meaning, page in (*concepts, *terms):
         found.setdefault(word.lower(), (("it means", meaning), ("defined in", page)))
     return found
+
+
+def base_form(word: str) -> str | None:
+    """Return the defined word of which `word` is a plural or a verb form, or None."""
+    word = word.lower()
+    stems = (word.removesuffix(end) + base for end, base in ENDINGS if word.endswith(end))
+    return next((each for each in stems if each in word_definitions()), None)
 
 
 @cache

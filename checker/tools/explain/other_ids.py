@@ -346,6 +346,12 @@ def mention_catalogue(field: str) -> Catalogue:
     return Catalogue(kind[field], names, facts)
 
 
+def describe_word(name: str) -> Facts:
+    """Describe a word of the manual, given as it is defined or in another form, such as `views`."""
+    words = glossary.word_definitions()
+    yield from words.get(name) or words[glossary.base_form(name) or name]
+
+
 def word_catalogue(kind: str, definitions: Callable[[], glossary.Definitions]) -> Catalogue:
     """Return the `Catalogue` of words that the manual or the specification defines."""
     return Catalogue(kind, definitions, lambda name: iter(definitions()[name]))
@@ -436,7 +442,7 @@ OTHERS = (
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),
     word_catalogue("excuse", glossary.excuses),
-    word_catalogue("word", glossary.word_definitions),
+    Catalogue("word", glossary.word_definitions, describe_word, glossary.base_form),
 )
 PROOF = Catalogue("invariant of the proof", proof_invariants, describe_proof_invariant)
 """The catalogue of the proof's invariants. It is searched last, because it imports the solver."""

@@ -1,6 +1,7 @@
 """`explain` knows the words that reports print."""
 
 import re
+from dataclasses import fields
 from pathlib import Path
 from typing import get_args
 
@@ -8,6 +9,8 @@ import pytest
 
 from malachi_model.checker.commands.tools.explain import look_up
 from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.network.step_judge import BY_ROLE
 from malachi_model.checker.model.promises.excuses import EXCUSES
 from malachi_model.checker.report import glossary
 from malachi_model.checker.search import report
@@ -34,13 +37,27 @@ def is_own_type(name):
     return getattr(vocabulary, name).__module__ == vocabulary.__name__
 
 
+def verbs_of_acts():
+    """Return the verbs that follow the actor in the acts' phrases, such as `sweeps`."""
+    found = (re.match(r"\S+ \(?(?:\?:)?([a-z]+s)\b", each.phrase) for each in ACTS.values())
+    return sorted(
+        {each[1] for each in found if each} - {"is", "fails", "comes", "passes", "begins"}
+    )
+
+
 WORDS = {
+    "verbs": verbs_of_acts(),
+    "phrases": ["at once", "goes on", "in vain", "fails over", "comes back", "things settle"],
+    "fields of the target's nodes": sorted(
+        {each.name for role in BY_ROLE for each in fields(role)} - {"name", "settings"}
+    ),
     "verdicts": [*get_args(report.Verdict), *get_args(case_types.Verdict)],
     "types": printed_types(),
     "terms": TERMS.split(),
 }
 
 
+@pytest.mark.slow_except("verdicts", "types", "terms", "phrases")
 @pytest.mark.parametrize("source", WORDS)
 def test_every_word_of_the_reports_has_a_definition(source):
     assert len(WORDS[source]) > 5
@@ -72,3 +89,12 @@ def test_the_concepts_define_no_word_twice():
     words = [word for row in rows for word in row["word"].split(", ")]
 
     assert len(words) == len(set(words))
+
+
+@pytest.mark.parametrize(
+    ("printed", "word"),
+    [("Segments", "segment"), ("batches", "batch"), ("copies", "copy"), ("healed", "heal")],
+)
+def test_a_form_of_a_word_finds_the_word(printed, word):
+    assert glossary.base_form(printed) == word
+    assert glossary.base_form(f"x{printed}") is None
