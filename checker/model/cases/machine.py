@@ -90,6 +90,14 @@ class Testbed:
         """The rules of the protocol, with the repairs."""
         return rules_with(self.repairs)
 
+    def copy(self) -> "Testbed":
+        """Return a cluster in the same state, on which calls leave this one unchanged."""
+        other = Testbed(
+            self.world, self.repairs, dict(self.frontends), dict(self.opened), dict(self.snapshots)
+        )
+        other.empty = self.empty
+        return other
+
     def front(self, name: str) -> Frontend:
         """Return the named frontend. Raises MalformedError if it is not open."""
         if name not in self.frontends:

@@ -20,6 +20,7 @@ from malachi_model.checker.model.calls.environment import (
     Environment,
 )
 from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_effect
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import recordings, value_paths
 from malachi_model.checker.model.cases.broken_clauses import clause_of
@@ -86,6 +87,8 @@ class Replayed:
     """Every difference between the recorded call and the reference."""
     known: Deviation | None = None
     """The known deviation that explains all the differences, if any."""
+    lacking: str | None = None
+    """The required repair whose absence explains all the differences, if any."""
 
 
 AGREES = Replayed()
@@ -107,8 +110,33 @@ def replay_call(
         return AGREES
     kinds = (each for each in known if try_deviation(each, machine, call, seen, places[0]))
     explaining = next(kinds, None)
+    lacking = None if front is None else lacking_repair(machine, call, seen, world, front)
     adopt_recorded_state(machine, call, seen)
-    return Replayed(places, explaining)
+    return Replayed(places, explaining, lacking)
+
+
+def lacking_repair(
+    machine: Testbed, call: CallLine, seen: LastSeen, world: Backend, front: Frontend
+) -> str | None:
+    """Return a required repair that a differing call lacks; None if it is wrong in another way.
+
+    `world` and `front` are the state before the call.
+    """
+
+    def agrees_with(repairs: frozenset[str]) -> bool:
+        """Return whether the call matches a reference that has only these repairs."""
+        other = machine.copy()
+        other.repairs, other.world = repairs, replace(world, repairs=repairs & OF_PLANE)
+        other.frontends[call.frontend] = front
+        return not call_differences(other, call, seen)
+
+    names = [each for each in REPAIRS if each in machine.repairs]
+    for name in names:
+        if agrees_with(machine.repairs - {name}):
+            return name
+    if names and agrees_with(frozenset()):  # it lacks several
+        return next((each for each in names if not agrees_with(frozenset({each}))), None)
+    return None
 
 
 def try_alternatives(
@@ -506,7 +534,10 @@ def tally_call(
         kind = judged.known
         tally.known.append(KnownDeviation(str(trace.path), call.n, kind.name, kind.clause))
     else:
-        tally.differences.append(call_mismatch(trace, header, call, judged.places))
+        mismatch = call_mismatch(trace, header, call, judged.places)
+        if judged.lacking is not None:
+            mismatch = replace(mismatch, clause=REPAIRS[judged.lacking].clause)
+        tally.differences.append(mismatch)
 
 
 def wrong_length_text(calls: int, pinned: int) -> str:

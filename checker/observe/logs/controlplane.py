@@ -18,7 +18,11 @@ from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import LogEvent, command_reply_of, parse_command
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.repair_memory import first_forgotten, with_unshown_memory
+from malachi_model.checker.observe.logs.repair_memory import (
+    first_forgotten,
+    is_kept_edge,
+    with_unshown_memory,
+)
 from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, parse_stamp, view_of
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
@@ -140,8 +144,10 @@ class CommandLog:
             )
             if due != listed:
                 text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
+                is_edge = "keep-edge" in event.header.repairs and is_kept_edge(known.metadata, each)
+                clause = REPAIRS["keep-edge"].clause if is_edge else "RNG-43"
                 violation = LogViolation(
-                    event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
+                    event.place, "commands", clause, text, (known.place,), frozenset(about)
                 )
                 self._report.add_impossible(violation)
                 return

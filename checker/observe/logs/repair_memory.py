@@ -12,7 +12,7 @@ from malachi_model.checker.observe.logs.stamps import segments_by_range
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Cursor, RangeId, Segment, Sequence, TopicName
+from malachi_model.spec.vocabulary import Cursor, RangeId, Segment, SegmentId, Sequence, TopicName
 
 Found = Iterator[tuple[RangeId, str]]
 """The ranges of which a later state has forgotten something, each with a description."""
@@ -41,6 +41,12 @@ def lowered_edges(earlier: Metadata, later: Metadata) -> Found:
         if new_id < last_id or _reach(new) < _reach(last):
             ends = f"ends with {key_text(new_id)} at {_reach(new)}"
             yield range_id, f"range {key_text(range_id)} {ends}; {had}"
+
+
+def is_kept_edge(metadata: Metadata, segment_id: SegmentId) -> bool:
+    """[REP-10] Return whether a segment is the last one of its range, and sealed empty."""
+    listed = segments_by_range(metadata).get(segment_id.range_id, ())
+    return any(each == segment_id and segment.length == 0 for each, segment in listed[-1:])
 
 
 def _reach(segment: Segment) -> int:

@@ -1,6 +1,7 @@
 """`judge` on the event logs and recordings of clusters that have repairs."""
 
 import json
+import re
 
 import pytest
 
@@ -250,6 +251,37 @@ def test_a_later_snapshot_has_what_a_repair_keeps(repair, commands, forgets, kee
     assert clauses(list(ALL), forgets) == [REPAIRS[repair].clause]
     assert clauses([], forgets) == []
     assert keeps is None or clauses(list(ALL), keeps) == []
+
+
+@pytest.mark.parametrize(("commands", "clause"), [(EXPIRED, "REP-10"), (SEALED, "RNG-43")])
+def test_a_snapshot_of_the_same_index_is_blamed_on_keep_edge_only_for_an_edge(commands, clause):
+    log = log_of(["command"], list(ALL), *entries(*commands), snapshot(len(commands), []))
+
+    assert [each.clause for each in judged(log).impossible] == [clause]
+
+
+@pytest.mark.parametrize(
+    ("lacking", "is_wrong", "clause"),
+    [({"keep-edge"}, False, "REP-10"), (set(ALL), False, "REP-10"), (set(), True, "RNG-20")],
+    ids=["one repair", "all repairs", "another mistake"],
+)
+def test_a_recording_that_lacks_a_repair_is_reported_with_its_clause(
+    lacking, is_wrong, clause, tmp_path, capsys
+):
+    header = Preamble("expiry", "ours", Plane("raft"), repairs=frozenset(ALL) - lacking)
+    caller = CaseCaller(header)
+    caller.call("f1", "open", {"brokers": ["b1"], "placement_policy": None})
+    for command, _ in EXPIRED:
+        caller.call("f1", "authority_command", {"command": command})
+    lines = recording_lines(header, caller.called)
+    if is_wrong:
+        *_, earlier, last = (each for each in lines if "authority" in each)
+        last["authority"] = earlier["authority"]
+
+    code = run(["judge", saved(tmp_path / "r.jsonl", lines), "--repaired"])
+
+    assert code == Exit.BROKEN
+    assert set(re.findall(r"[A-Z]{3}-\d+", capsys.readouterr().out)) == {clause}
 
 
 @pytest.mark.parametrize(("index", "code"), [(5, Exit.BROKEN), (6, Exit.UNDETERMINED)])
