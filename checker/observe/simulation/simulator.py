@@ -44,9 +44,11 @@ from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
 from malachi_model.checker.observe.simulation.schedule import Action, Schedule
+from malachi_model.checker.report.answer_harm import describe_answer
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import EndMigration
 from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.replies import Ok
@@ -407,7 +409,7 @@ class Simulation(Traced):
         self.run.judged["answers"] += len(answers)
         broken = broken_invariants(answers)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
-            self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+            self._add_harm(name, answers, ": ".join(filter(None, (words, "; ".join(phrases)))))
 
     def _add_repair_violation(self, name: str, text: str) -> None:
         """Record that an invariant of a repair broke, unless it already did in this run."""
@@ -416,12 +418,17 @@ class Simulation(Traced):
             self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))
             self.note(f"this breaks {name}")
 
-    def _add_harm(self, invariant: str, text: str) -> None:
-        """Record the first violation of a guarantee, with the known holes that explain it."""
+    def _add_harm(self, invariant: str, answers: Sequence[Answer], words: str) -> None:
+        """Record the first violation of a guarantee, with the known holes that explain it.
+
+        One of `answers` breaks it, in the step that `words` describes.
+        """
         opened = self.history.holes
         found = self.run.isolated if KNOWN.is_isolated(invariant, opened) else self.run.harm
         if all(each.invariant != invariant for each in found):
             kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
+            answer = next(each for each in answers if invariant in broken_invariants([each]))
+            text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
             found.append(
                 ClientHarm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened))
             )

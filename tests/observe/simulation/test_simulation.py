@@ -369,6 +369,15 @@ def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chanc
 
 
 @pytest.mark.slow
+def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
+    given = "cluster --seed 3 --frontends D02,reference --actions 12 --faults none"
+
+    assert run(given.split()) == Exit.BROKEN
+    lost = 'the acknowledged record y0 is on no listed replica (in the step "things settle")'
+    assert f"  Harm, lost [ROL-32]: {lost}\n" in capsys.readouterr().out
+
+
+@pytest.mark.slow
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if harm_kinds(e) == {"position"})
