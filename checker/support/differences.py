@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields, is_dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class Absent:
@@ -14,6 +14,9 @@ class Absent:
 
 
 ABSENT = Absent()
+Names = Mapping[type, Callable[[Any], str]]
+"""The types whose values are printed by a name, and not with their members."""
+NO_NAMES: Names = {}
 
 
 class PathChange(NamedTuple):
@@ -37,13 +40,15 @@ class Compound(NamedTuple):
     """Whether the members are printed with their names."""
 
 
-def differences(before: object, after: object, path: str = "") -> tuple[PathChange, ...]:
+def differences(
+    before: object, after: object, path: str = "", names: Names = NO_NAMES
+) -> tuple[PathChange, ...]:
     """Return the innermost paths at which two values differ, in a stable order.
 
     Recurses into dataclasses, named tuples, tuples, lists, mappings and sets. Equal values of the
     same kind do not differ; values of different kinds differ as a whole.
     """
-    return tuple(_differences_at(before, after, path))
+    return tuple(_differences_at(before, after, path, names))
 
 
 def diff_lines(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[str, ...]:
@@ -60,25 +65,30 @@ def format_scalar(value: object) -> str:
     return value if isinstance(value, str) else "none" if value is None else repr(value)
 
 
-def shown(value: object, leaf: Callable[[object], str] = format_scalar) -> str:
+def shown(
+    value: object, leaf: Callable[[object], str] = format_scalar, names: Names = NO_NAMES
+) -> str:
     """Format a value with all its members, as a string that is the same in every process.
 
     `leaf` formats the values that have no members.
     """
-    content = as_compound(value)
+    if type(value) in names:
+        return names[type(value)](value)
+    content = as_compound(value, names)
     if content is None:
         return leaf(value)
     if content.has_names:
         sign = ": " if isinstance(value, Mapping) else "="
         inside = [
-            f"{name.strip('.[]')}{sign}{shown(x, leaf)}" for name, x in content.members.items()
+            f"{name.strip('.[]')}{sign}{shown(x, leaf, names)}"
+            for name, x in content.members.items()
         ]
     else:
-        inside = [shown(each, leaf) for each in content.members.values()]
+        inside = [shown(each, leaf, names) for each in content.members.values()]
     return content.opening + ", ".join(inside) + content.closing
 
 
-def as_compound(value: object) -> Compound | None:
+def as_compound(value: object, names: Names = NO_NAMES) -> Compound | None:
     """Return the members of a compound value, or None for a scalar."""
     if is_dataclass(value) and not isinstance(value, type):
         named = {f".{each.name}": getattr(value, each.name) for each in fields(value)}
@@ -91,25 +101,25 @@ def as_compound(value: object) -> Compound | None:
         opening, closing = "()" if isinstance(value, tuple) else "[]"
         return Compound(placed, opening, closing, has_names=False)
     if isinstance(value, Mapping):
-        keyed = {f"[{shown(key)}]": each for key, each in value.items()}
+        keyed = {f"[{shown(key, names=names)}]": each for key, each in value.items()}
         return Compound(dict(sorted(keyed.items())), "{", "}", has_names=True)
     if isinstance(value, AbstractSet):
-        held = {f"[{shown(each)}]": each for each in value}
+        held = {f"[{shown(each, names=names)}]": each for each in value}
         return Compound(dict(sorted(held.items())), "{", "}", has_names=False)
     return None
 
 
-def _differences_at(before: object, after: object, path: str) -> Iterator[PathChange]:
+def _differences_at(before: object, after: object, path: str, names: Names) -> Iterator[PathChange]:
     """Yield the innermost differences between two values, with paths that begin with `path`."""
     if type(before) is not type(after):
         yield PathChange(path, before, after)
         return
     if before == after:
         return
-    left, right = as_compound(before), as_compound(after)
-    if left is None or right is None:
+    left, right = as_compound(before, names), as_compound(after, names)
+    if left is None or right is None or type(before) in names:
         yield PathChange(path, before, after)
         return
     for name in left.members | right.members:
         inside = left.members.get(name, ABSENT), right.members.get(name, ABSENT)
-        yield from _differences_at(*inside, (path + name).removeprefix("."))
+        yield from _differences_at(*inside, (path + name).removeprefix("."), names)

@@ -10,11 +10,17 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.network.steps import Step, expect
 from malachi_model.checker.model.sampling.campaign import TargetProtocol
 from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
+from malachi_model.checker.support import edits
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Append, Send, Stored
+from malachi_model.reference.target.store import Lead, Store
+from malachi_model.reference.target.values import Disk
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import RangeId, SegmentId
 from tests.support.schemas import validator
 
 SIMULATE = ["simulate", "--protocol", "target"]
@@ -80,6 +86,26 @@ def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkey
     assert f"simulate --protocol target --seed {report['sampled']['failing_seed']} " in said
     assert code == Exit.BROKEN
     assert len(report["trace"]["steps"]) < 15
+
+
+def test_a_failing_run_names_the_edits(capsys, monkeypatch):
+    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+    edit = edits.Edit("append", "reference/target/store.py", 3)
+    monkeypatch.setattr(edits, "edited_definitions", lambda: [edit])
+
+    assert run(SIMULATE) == Exit.BROKEN
+    assert "Edited since the last commit: append (" in capsys.readouterr().out
+
+
+def test_a_wrong_field_is_told_with_the_names_that_the_steps_use():
+    lead = Lead(Map({Disk("b2", 0): 2}))
+    segment = SegmentId(RangeId("t", 0), 1)
+    store = Store(None, Disk("b1", 0), leads=Map({segment: lead}))
+
+    assert expect(Step(store, None, store, ()), leads=Map()) == (
+        "is left with a wrong `leads[t/r0/s1]`:"
+        " it is Lead(held={b2: 2}, waiters=()), and should be nothing"
+    )
 
 
 def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):

@@ -28,7 +28,7 @@ def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | 
     """[TGT-8, TGT-18] A message guarantees what the table of messages says."""
     if keeps_guarantee(history, sent.id.to, sent.message):
         return None
-    sentence = sentence_of(type(sent.message))
+    sentence = (sentence_of(type(sent.message)) or "").removesuffix(".")
     return f"the {sent.id.kind} of {sent.id.sender} to {sent.id.to} breaks this: {sentence}"
 
 

@@ -2,15 +2,32 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
+from textwrap import shorten
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.model.network.nodes import Node
-from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.model.network.truth import (
+    disk_name,
+    range_name,
+    request_name,
+    segment_name,
+)
+from malachi_model.checker.support.differences import Names, differences, shown
 from malachi_model.reference.target.messages import Message, Sends
-from malachi_model.reference.target.values import Address
+from malachi_model.reference.target.values import Address, Disk, RequestId
+from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 Node_co = TypeVar("Node_co", bound=Node, covariant=True)
 Event_co = TypeVar("Event_co", covariant=True)
+NAMES: Names = {
+    SegmentId: segment_name,
+    RangeId: range_name,
+    RequestId: request_name,
+    Disk: disk_name,
+}
+"""Ids are printed as in the steps of a run."""
+LONGEST = 70
+"""The most characters that are printed of one value."""
 
 
 @dataclass(slots=True)
@@ -66,6 +83,10 @@ def difference(sent: Sequence[Due], due: Sequence[Due]) -> str | None:
 
 def _first_difference(name: str, wanted: object, found: object) -> str:
     """Name the innermost place at which a field of a node is wrong, with both values."""
-    for path, due, actual in differences(wanted, found, name):
-        return f"`{path}`: it is {shown(actual)}, and should be {shown(due)}"
+    for path, due, actual in differences(wanted, found, name, NAMES):
+        return f"`{path}`: it is {_in_brief(actual)}, and should be {_in_brief(due)}"
     return f"`{name}`"
+
+
+def _in_brief(value: object) -> str:
+    return shorten(shown(value, names=NAMES), LONGEST, placeholder=" ...")

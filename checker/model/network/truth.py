@@ -241,6 +241,11 @@ def range_name(range_id: RangeId) -> str:
     return f"{range_id.topic}/r{range_id.seq}"
 
 
+def disk_name(disk: Disk) -> str:
+    """Return `b1` for a broker's first disk, and `b1#2` for a later one with the id 2."""
+    return f"{disk.broker}#{disk.id}" if disk.id else disk.broker
+
+
 def request_name(request: RequestId) -> str:
     """Return a request's id as reports print it: `p1.2`."""
     return f"{request.client}.{request.number}"

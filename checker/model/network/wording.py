@@ -10,12 +10,17 @@ from malachi_model.checker.model.network import actions as acts
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.transport import Network, Played
-from malachi_model.checker.model.network.truth import Breach, range_name, request_name, segment_name
+from malachi_model.checker.model.network.truth import (
+    Breach,
+    disk_name,
+    range_name,
+    request_name,
+    segment_name,
+)
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import (
     Address,
-    Disk,
     Log,
     Policy,
     RequestId,
@@ -28,11 +33,6 @@ from malachi_model.spec.replies import Created, Ok, Refusal
 from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record
 
 # Values.
-
-
-def disk_name(disk: Disk) -> str:
-    """Return `b1` for a broker's first disk, and `b1#2` for a later one with the id 2."""
-    return f"{disk.broker}#{disk.id}" if disk.id else disk.broker
 
 
 def offsets_text(start: int, end: int) -> str:

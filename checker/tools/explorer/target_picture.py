@@ -6,7 +6,12 @@ from dataclasses import fields
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.truth import range_name, request_name, segment_name
+from malachi_model.checker.model.network.truth import (
+    disk_name,
+    range_name,
+    request_name,
+    segment_name,
+)
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.explorer.picture import MOST_RECORDS, Box
 from malachi_model.reference.target.closing import Closing
@@ -107,14 +112,12 @@ def _of_vnode(vnode: Vnode) -> Facts:
 
 def _of_store(store: Store) -> Facts:
     if store.disk.id:
-        yield "disk", wording.disk_name(store.disk)
+        yield "disk", disk_name(store.disk)
     for segment_id in sorted(store.copies):
         copy, lead = store.copies[segment_id], store.leads.get(segment_id)
         parts = [copy.status.value, _records(copy.span)]
         if lead is not None:
-            parts += [
-                f"{wording.disk_name(it)} holds below {lead.held[it]}" for it in sorted(lead.held)
-            ]
+            parts += [f"{disk_name(it)} holds below {lead.held[it]}" for it in sorted(lead.held)]
             parts += [f"{request_name(it.answer.request)} waits" for it in lead.waiters]
         yield segment_name(segment_id), ", ".join(parts)
 
@@ -150,7 +153,7 @@ def _job(job: Job) -> str:
 
 
 def _fences(closing: Closing) -> str:
-    ends = [f"{wording.disk_name(it)} at {closing.ends[it]}" for it in sorted(closing.ends)]
+    ends = [f"{disk_name(it)} at {closing.ends[it]}" for it in sorted(closing.ends)]
     return f"fenced: {', '.join(ends) or 'none'}"
 
 
