@@ -150,7 +150,7 @@ def _evidence_items(bug: Bug) -> Iterator[str]:
         yield f"- Run: no model of it, and {WHAT_RAN[bug.evidence]}."
     yield "- Read, by a language model: the functions above and their callers, at those commits."
     if bug.on_nodes:
-        yield f"- On running nodes of v0.7.8, with five lines changed: {bug.on_nodes}"
+        yield f"- On running nodes of v0.7.8, with a few lines changed: {bug.on_nodes}"
     yield f"- Not tried: a running cluster{' of a later version' if bug.on_nodes else ''}."
 
 

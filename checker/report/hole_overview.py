@@ -16,8 +16,9 @@ LEGEND = (
     "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
     " which also chose the order. modelled: in the model alone. The files were read at commits of"
     " several versions; each place names its own. split-ids was also seen on running nodes of"
-    " v0.7.8, and with caveats expired-range, blank-primary and short-set. repair: the step of the"
-    " plan that closes the bug, which may need earlier steps."
+    " v0.7.8, and with caveats expired-range and blank-primary. For short-set, they showed a"
+    " segment with two replicas of three, but no loss. repair: the step of the plan that closes the"
+    " bug, which may need earlier steps."
 )
 NO_REPAIR = "No repair closes it."
 SUBJECTS: Mapping[str, Bug | Hole] = {
@@ -43,8 +44,8 @@ def bug_count_sentence() -> str:
     hiding = sum(each.hides for each in BUGS.values())
     unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
     return (
-        f"Malachi, as read, has {len(BUGS)} known bugs, {holes} of them holes of its protocol."
-        f" {hiding} can lose or hide records. {unrepaired} have no repair."
+        f"The Malachi source that we read has {len(BUGS)} known bugs: {holes} are design flaws,"
+        f" {hiding} can lose or hide records, {unrepaired} have no repair."
     )
 
 

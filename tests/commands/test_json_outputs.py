@@ -26,6 +26,7 @@ PRINTED = (
     (f"replay {RECORDING}", "replay"),
     (f"conform replay {RECORDING}", "replay"),
     ("spec", "spec"),
+    ("findings --plan", "plan"),
 )
 """Commands, and the schema of what they print."""
 ELSEWHERE = {

@@ -115,9 +115,10 @@ def findings(
     one. That takes about 10 seconds on two cores.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
-    forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder, form == "json")))
+    forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
+    forbid_json(modes, form)
     if is_plan or is_issue:
-        return show_plan(names) if is_plan else show_bug_report(names)
+        return show_plan(names, form) if is_plan else show_bug_report(names)
     if is_account:
         if names or folder is not None or are_closed:
             said = "--places tells all places, and takes no NAME, --remedies or --out"
@@ -156,6 +157,13 @@ def forbid_mixing(modes: Mapping[str, bool], *, has_others: bool) -> None:
     given = [option for option, is_given in modes.items() if is_given]
     if given and (has_others or given[1:]):
         raise CommandError(f"{given[0]} goes with no other option: leave out the others")
+
+
+def forbid_json(modes: Mapping[str, bool], form: Format) -> None:
+    """Raise CommandError if JSON is asked for with an option that has a format of its own."""
+    for option, does in (("--issue", "prints Markdown"), ("--exunit", "writes Elixir files")):
+        if modes[option] and form == "json":
+            raise CommandError(f"{option} {does}: leave out --format json")
 
 
 def save_pictures(
@@ -232,12 +240,29 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
     return tuple({each.name: each for each in found if each}.values()) if names else tuple(FINDINGS)
 
 
-def show_plan(names: Sequence[str]) -> Exit:
+def show_plan(names: Sequence[str], form: Format = "text") -> Exit:
     """Print the repairs in order of adoption; raise CommandError if any name is given."""
     if names:
         raise CommandError("--plan lists all repairs, and takes no NAME")
-    say("\n".join(plan_lines()))
+    if form == "json":
+        write_json("plan", plan_json())
+    else:
+        say("\n".join(plan_lines()))
     return Exit.OK
+
+
+def plan_json() -> dict[str, object]:
+    """Return the local fixes, the repairs in their order, and the bugs that are left, as JSON."""
+    fixes = [
+        {"bug": it.name, "places": [*it.places], "change": it.fix, "scenarios": [*it.scenarios]}
+        for it in BUGS.values()
+        if it.fix
+    ]
+    return {
+        "fixes": fixes,
+        "plan": [asdict(each) for each in PLAN.values()],
+        "unrepaired": [each.name for each in BUGS.values() if each.unrepaired],
+    }
 
 
 def show_bug_report(names: Sequence[str]) -> Exit:
@@ -331,7 +356,7 @@ def list_exunit_tests(
     if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
     said = f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'hole')} to {folder}"
-    say(f"{said}; each fails on Malachi as read, until its hole is closed")
+    say(f"{said}; each fails on the Malachi that we read, until its hole is closed")
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
 
 

@@ -44,7 +44,7 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
 def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
     module = hole.name.title().replace("-", "")
     origin = (
-        "Written by `malachi-model findings --exunit`. Each test fails on Malachi as read, and"
+        "Written by `malachi-model findings --exunit`. Each test fails on the code we read, and"
         " passes once the hole is closed."
     )
     lines = [

@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from docutils import nodes
@@ -192,6 +193,31 @@ def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golde
 
     steps = capsys.readouterr().out.split("\n\n")
     golden("findings", next(each for each in steps if ". keep-edge (" in each))
+
+
+def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
+    assert run(["findings", "--plan"]) == 0
+    paragraphs = capsys.readouterr().out.split("\n\n")
+    assert run(["findings", "--plan", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    headings = [
+        each.partition("\n")[0].partition(" (")[0] for each in paragraphs if "Where" in each
+    ]
+    steps = [f"{each['number']}. {each['name']}" for each in report["plan"]]
+    assert [*(each["bug"] for each in report["fixes"]), *steps] == headings
+    assert ", ".join(report["unrepaired"]) in paragraphs[-1]
+
+
+@pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.on_nodes])
+def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_manual(name):
+    docs = Path(__file__).parents[3] / "docs"
+    results = (docs / "performance.md").read_text("utf-8").partition("## On real Malachi")[2]
+    summary = (docs / "reference" / "holes.md").read_text("utf-8").partition("ran as a cluster")[2]
+
+    assert name in LEGEND
+    assert f"`{name}`" in results
+    assert f"`{name}`" in summary.partition("\n")[0]
 
 
 def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
