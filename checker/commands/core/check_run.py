@@ -18,7 +18,7 @@ from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
-from malachi_model.checker.model.scopes.counts import record_counts
+from malachi_model.checker.model.scopes.counts import record_counts, risen_holes
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
@@ -334,7 +334,7 @@ class CheckRun(CheckState):
         from malachi_model.checker.model.scopes import excused_runs  # noqa: PLC0415 - slow to import
 
         for scope, report in sorted(excusing, key=lambda each: each[1].states):
-            if not (report.verdict == "holds" and excused_runs.has_more_harm(scope, report)):
+            if not (report.verdict == "holds" and risen_holes(scope, report)):
                 continue
             if (run := excused_runs.wrongly_excused_run(scope)) is not None:
                 self.check_scope(run)

@@ -131,6 +131,17 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     return "; ".join(found[:MOST_SHOWN] + more)
 
 
+def risen_holes(scope: Scope, report: Report) -> dict[str, int]:
+    """Return the known holes that excuse more violations than on record, with the old numbers."""
+    old = recorded_counts().get(scope.name, {})
+    before = {name: int(it.judged) for name, it in old.items() if name.startswith(HOLE)}
+    return {
+        hole: recorded
+        for hole, times in report.known
+        if times > (recorded := before.get(f"{HOLE}{hole}", 0))
+    }
+
+
 def added_harm(scope: Scope, report: Report) -> Iterator[str]:
     """Yield each known hole or finding that excuses more violations in a scope than on record."""
     if scope.without or not is_comparable(scope, report):
@@ -138,11 +149,9 @@ def added_harm(scope: Scope, report: Report) -> Iterator[str]:
     old = recorded_counts().get(scope.name)
     if old is None:  # a new scope
         return
-    for hole, times in report.known:
-        before = int(old[f"{HOLE}{hole}"].judged) if f"{HOLE}{hole}" in old else 0
-        if times > before:
-            yield f"the hole {hole} excuses {counted(times, 'violation')} (on record: {before:,})"
     holes = dict(report.known)
+    for hole, before in risen_holes(scope, report).items():
+        yield f"the hole {hole} excuses {counted(holes[hole], 'violation')} (on record: {before:,})"
     for law in report.laws:
         known = old[law.name].findings if law.name in old else law.but_for
         for finding in (each for each in law.but_for if each not in known and each not in holes):

@@ -23,21 +23,12 @@ from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.building import tolerance_for
-from malachi_model.checker.model.scopes.counts import HOLE, recorded_counts
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
-from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.processes import REQUEST
 
 MOST_RUNS = 2_000
 """How many of a scope's excused runs are tried, the shortest first."""
-
-
-def has_more_harm(scope: Scope, report: Report) -> bool:
-    """Return whether a known hole excuses more steps of a search than `counts.txt` says."""
-    recorded = recorded_counts().get(scope.name, {})
-    before = {name: int(it.judged) for name, it in recorded.items() if name.startswith(HOLE)}
-    return any(times > before.get(f"{HOLE}{hole}", 0) for hole, times in report.known)
 
 
 def wrongly_excused_run(scope: Scope) -> Scope | None:
