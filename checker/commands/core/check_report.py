@@ -396,12 +396,11 @@ def failure_lines(
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope, trace, source = first.law, first.scope, first.trace, ""
-    is_one_run = bool(scope.script and scope.script.steps)
-    if scope.script and not (is_named and is_one_run):
+    if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
 
         if shrunk := shrunk_counterexample(scope, trace):
-            source, is_whole = "" if is_one_run else scope.name, False
+            source, is_whole = "" if scope.is_one_run else scope.name, False
             scope, trace = shrunk
     edited = edits.edited_definitions()
     effect = first_changed_step(scope, trace, edited)
@@ -427,7 +426,7 @@ def failure_lines(
 
 def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
     """Yield why a known hole does not excuse a run in which it is open, if that is the case."""
-    if not (scope.script and scope.script.steps):
+    if not scope.is_one_run:
         return
     from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
 

@@ -94,6 +94,11 @@ class Scope:
         return f"{self.file}:{name}" if self.file else name
 
     @property
+    def is_one_run(self) -> bool:
+        """Whether its script lists every step, so that it has only one run."""
+        return bool(self.script and self.script.steps)
+
+    @property
     def is_small(self) -> bool:
         """Whether the recorded size is small enough to search within a second or two."""
         return self.size is not None and self.size.states < SMALL_STATES
