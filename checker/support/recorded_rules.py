@@ -6,6 +6,8 @@ can import, and which a search or a replacement in the source does not touch.
 """
 
 import ast
+import sys
+import zlib
 from collections.abc import Mapping
 from functools import cache
 from importlib import import_module
@@ -29,7 +31,7 @@ def recorded_sources() -> Mapping[str, bytes]:
     try:
         with ZipFile(PATH) as archive:
             return {name: archive.read(name) for name in archive.namelist()}
-    except (OSError, BadZipFile) as error:
+    except (OSError, BadZipFile, EOFError, RuntimeError, ValueError, zlib.error) as error:
         raise CommandError(
             f"{PATH} cannot be read ({error}): restore it, or run"
             " `malachi-model check --record-rules`"
@@ -68,5 +70,11 @@ def record_rules() -> None:
 
 
 def import_recorded_rules() -> None:
-    """Let this process, which has not yet imported any rule, import the recorded ones instead."""
-    import_module("malachi_model.reference").__path__.insert(0, str(PATH))
+    """Let this process, which has not yet imported any rule, import the recorded ones instead.
+
+    A module that the record lacks cannot be imported: the edit would be compared with itself.
+    """
+    package = import_module("malachi_model.reference")
+    package.__path__.insert(0, str(PATH))
+    for name in current_sources().keys() - recorded_sources().keys():
+        sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment]
