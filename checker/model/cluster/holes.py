@@ -353,7 +353,8 @@ def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
 def unconfirmed_range_is_served(it: Unanswered, cluster: Cluster) -> bool:
     """Return whether a frontend still serves a range whose primary is silent.
 
-    It has a cached head, or only the edge of its own seal, above which a later head has records.
+    It has a cached head, or it served up to a counter before the recovery, such as the edge of its
+    own seal, above which a later head has records.
     The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
     """
     front, range_id = cluster.front, it.range_id
@@ -361,9 +362,11 @@ def unconfirmed_range_is_served(it: Unanswered, cluster: Cluster) -> bool:
         return False
     if range_id in front.heads:
         return True
+    if range_id in it.before.unrecovered or range_id not in it.before.offsets:
+        return False
     listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
     logs = (log for each, _ in listed[-1:] for log in cluster.copies(each).values())
-    return range_id in front.offsets and any(log.end > front.offsets[range_id] for log in logs)
+    return any(log.end > it.before.offsets[range_id] for log in logs)
 
 
 @detects("uncommitted-read", "read-horizon")

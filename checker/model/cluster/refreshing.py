@@ -363,7 +363,7 @@ def _apply_recovery(
     cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
 ) -> None:
     """End the recovery `number` by giving the frontend the range ends in `heard`."""
-    rules = cluster.rules
+    rules, before = cluster.rules, cluster.front
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)
     if rules.is_in_doubt and not cluster.setup.is_today:
@@ -373,7 +373,7 @@ def _apply_recovery(
     cluster.report(facts.RecoveryEnded(number, answered.union(empty), heard.mute, unconfirmed))
     for range_id in (each.range_id for each, end in heard.ends if end is None):
         if range_id in heard.mute:
-            cluster.emit(Unanswered(range_id))
+            cluster.emit(Unanswered(range_id, before))
         if range_id in cluster.front.unrecovered:
             cluster.say(f"r{range_id.seq} is unrecovered")
 

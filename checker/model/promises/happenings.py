@@ -103,6 +103,8 @@ class Unanswered(NamedTuple):
     """A frontend has finished a recovery in which the primary of a range did not answer."""
 
     range_id: RangeId
+    before: Frontend
+    """The frontend before the recovery."""
 
 
 class Served(NamedTuple):

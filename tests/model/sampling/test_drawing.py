@@ -6,10 +6,12 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, rules_with
+from malachi_model.checker.model.calls.rules import with_changes
 from malachi_model.checker.model.cluster.auditing import audit_lines
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.defects.refreshing import serve_unknown_end
 from malachi_model.checker.model.sampling.arguments import is_offered, with_drawn_arguments
 from malachi_model.checker.model.sampling.campaign import Protocol
 from malachi_model.checker.model.sampling.dice import Dice
@@ -252,3 +254,12 @@ def test_the_edge_of_an_own_seal_beside_a_mute_primary_is_the_known_stale_end():
 
     assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
     assert "stale-end" in player.history.holes
+
+
+def test_a_counter_that_a_mute_recovery_has_made_up_is_not_the_known_stale_end():
+    rules = with_changes(DOCUMENTED, {"seed_unrecovered_range": serve_unknown_end})
+    lines = ("f1 produces a0 at once", "f2 restarts at once, but the primary of r0 is mute")
+    player = played(*lines, "the consumer reads through f2", rules=rules)
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert not player.history.holes
