@@ -5,6 +5,9 @@ import os
 import re
 import subprocess
 import sys
+from contextlib import contextmanager
+from io import BytesIO
+from zipfile import ZipFile
 
 import pytest
 
@@ -26,6 +29,12 @@ HARMED_BY_A_HOLE = (
     "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once;"
     " 3: f1 expires what is more than 0 records at once; 4: f1 restarts at once"
 )
+RETENTION = """
+[mine.world.script]
+acts = 2
+first = ["f1 produces p0", "f2 refreshes", "f1 rolls"]
+anytime = ["refresh", "read", "expire"]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +46,15 @@ def replaced(copy, file, old, new):
     text = (copy.root / file).read_text("utf-8")
     assert text.count(old) == 1
     return copy.edited(file, text.replace(old, new))
+
+
+@contextmanager
+def record_restored(copy):
+    record = (copy.root / RECORD).read_bytes()
+    try:
+        yield record
+    finally:
+        (copy.root / RECORD).write_bytes(record)
 
 
 def half_read_counts_as_read(copy):
@@ -73,6 +91,24 @@ def test_a_search_in_which_a_hole_excuses_more_runs_shows_one_of_them(copy):
     assert "trace" not in searched
     assert shown["name"].startswith("run:")
     assert "trace" in shown
+
+
+def test_a_search_in_a_file_is_tried_too(copy):
+    (copy.root / "search.toml").write_text(RETENTION)
+    with counters_go_with_the_last_segment(copy):
+        done = copy.run("check", "search.toml")
+
+    assert done.returncode == Exit.BROKEN
+    assert "only your edit breaks this invariant" in done.stdout
+
+
+def test_a_search_whose_runs_are_not_tried_says_so(copy):
+    (copy.root / "search.toml").write_text(RETENTION)
+    with counters_go_with_the_last_segment(copy):
+        done = copy.run("check", "search.toml", "--without", "every_loss_is_told")
+
+    assert done.returncode == Exit.OK
+    assert re.search(r"not every run .* recorded rules in:\s+mine", done.stderr)
 
 
 def test_a_random_run_that_a_hole_excuses_wrongly_fails_and_is_shrunk(copy):
@@ -121,14 +157,33 @@ def test_a_hole_excuses_its_harm_where_a_harmless_edit_ends_pages_elsewhere(copy
 
 
 def test_rules_that_are_recorded_on_purpose_are_believed(copy):
-    record = (copy.root / RECORD).read_bytes()
-    try:
-        with half_read_counts_as_read(copy):
-            assert copy.run("check", "--record", HALF_READ).returncode == Exit.BROKEN
-            assert (copy.root / RECORD).read_bytes() == record
-            assert copy.run("check", "--record-rules", HALF_READ).returncode == Exit.OK
-    finally:
-        (copy.root / RECORD).write_bytes(record)
+    with record_restored(copy) as record, half_read_counts_as_read(copy):
+        assert copy.run("check", "--record", HALF_READ).returncode == Exit.BROKEN
+        assert (copy.root / RECORD).read_bytes() == record
+        assert copy.run("check", "--record-rules", HALF_READ).returncode == Exit.OK
+
+
+def test_the_verdict_of_one_run_in_a_file_does_not_outlive_the_recorded_rules(copy):
+    steps = json.dumps(HALF_READ.removeprefix("run:steps=").split("; "))
+    scope = f'[mine]\nfindings = ["stale-end"]\n[mine.world.script]\nsteps = {steps}\n'
+    (copy.root / "run.toml").write_text(scope)
+    with half_read_counts_as_read(copy):
+        with record_restored(copy):
+            assert copy.run("check", "--record-rules", "run.toml").returncode == Exit.OK
+        done = copy.run("check", "run.toml")
+
+    assert done.returncode == Exit.BROKEN
+    assert "--record-rules" in done.stdout
+
+
+def test_a_module_that_the_record_lacks_is_not_taken_from_the_edited_rules(copy):
+    with record_restored(copy) as record, half_read_counts_as_read(copy):
+        with ZipFile(BytesIO(record)) as whole, ZipFile(copy.root / RECORD, "w") as part:
+            for name in set(whole.namelist()) - {"reading.py"}:
+                part.writestr(name, whole.read(name))
+        done = copy.run("check", HALF_READ)
+
+    assert "the recorded rules cannot play" in done.stderr
 
 
 def test_the_repair_decides_if_the_recorded_rules_cannot_play_a_run(copy):
@@ -145,12 +200,9 @@ def test_the_repair_decides_if_the_recorded_rules_cannot_play_a_run(copy):
 
 
 def test_a_damaged_record_is_named_in_one_line(copy):
-    record = (copy.root / RECORD).read_bytes()
-    try:
+    with record_restored(copy) as record:
         (copy.root / RECORD).write_bytes(record[:100])
         done = copy.run("check", HARMED_BY_A_HOLE)
-    finally:
-        (copy.root / RECORD).write_bytes(record)
 
     assert done.returncode not in {Exit.OK, Exit.BROKEN}
     assert re.fullmatch(r"malachi-model: .*recorded_rules.zip cannot be read .*\n", done.stderr)

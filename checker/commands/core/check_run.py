@@ -18,7 +18,7 @@ from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
-from malachi_model.checker.model.scopes.counts import record_counts, risen_holes
+from malachi_model.checker.model.scopes.counts import may_harm_more, record_counts
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
@@ -41,6 +41,7 @@ from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
 from malachi_model.checker.support.edits import edited_definitions
 from malachi_model.checker.support.error_reports import show_error
+from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
@@ -166,7 +167,8 @@ def job_of(scope: Scope, *, is_bounded: bool = False) -> Job:
     With `is_bounded`, the search stops if the scope grows far past its recorded size.
     """
     most = GROWTH * scope.size.states + SLACK if is_bounded and scope.size else None
-    return Job(scope.build, scope.name, recorded_states(scope) <= PLAIN_STATES, most)
+    is_small = recorded_states(scope) <= PLAIN_STATES
+    return Job(scope.build, scope.name, is_small, most, is_cached=not scope.is_one_run)
 
 
 def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
@@ -223,7 +225,7 @@ class CheckRun(CheckState):
                 self.finish_random_runs(playing)
             else:
                 self.campaigns.drop_results()
-            if not (self.is_broken or self.error or REQUEST.is_made):
+            if not (self.is_broken or self.error):
                 self.try_excused_runs()
             if self.lists_branches and playing is None and self.can_use_cache:
                 self.untaken = self.searches.untaken_branches()
@@ -328,17 +330,30 @@ class CheckRun(CheckState):
 
     def try_excused_runs(self) -> None:
         """After an edit, fail if a known hole excuses a run of a search that the edit harms."""
-        excusing = [each for each in self.reports if each[1].known and not each[0].without]
+        excusing = [
+            scope
+            for scope, report in sorted(self.reports, key=lambda each: each[1].states)
+            if report.verdict == "holds" and not scope.is_one_run and may_harm_more(scope, report)
+        ]
         if not (excusing and are_rules_edited()):
             return
         from malachi_model.checker.model.scopes import excused_runs  # noqa: PLC0415 - slow to import
 
-        for scope, report in sorted(excusing, key=lambda each: each[1].states):
-            if not (report.verdict == "holds" and risen_holes(scope, report)):
-                continue
-            if (run := excused_runs.wrongly_excused_run(scope)) is not None:
-                self.check_scope(run)
+        believed = []
+        for scope in excusing:
+            trial = excused_runs.try_runs_of(scope)
+            if trial.wrongly_excused is not None:
+                CheckRun.check_scope(self, trial.wrongly_excused)  # here, and not on a scheduler
+                if not (self.is_broken or self.error or REQUEST.is_made):
+                    raise InternalError(f"no search confirms {trial.wrongly_excused.command}")
                 return
+            if not trial.is_complete:
+                believed.append(scope.name)
+        if believed:
+            heading = "not every run that a known hole excuses was tried on the recorded rules in: "
+            complain(check_report.names_line(heading, believed))
+        if believed and REQUEST.is_made:
+            self.exits.append(Exit.UNFINISHED)
 
     def remote_player(self) -> "Playing | None":
         """Return the function that plays random runs on remote workers, or None to play locally."""
@@ -430,6 +445,9 @@ class CheckRun(CheckState):
         has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
         if has_failed:
             complain("nothing is recorded, because the check has failed")
+        elif REQUEST.is_made and are_rules_edited():
+            complain("nothing is recorded, because the check of the edited rules was interrupted")
+            has_failed = True
         elif warning := [*check_summary.added_harm_lines(self.reports, is_whole=True)]:
             complain(warning[0], warning[1:])
         if not has_failed and self.campaigns.has_passed_documented_runs:
@@ -486,7 +504,7 @@ class CheckRun(CheckState):
 
         if scope.name in self.ahead:
             return self.ahead[scope.name]
-        if not self.can_use_cache or naming.is_one_run(scope.name):
+        if not self.can_use_cache or scope.is_one_run:
             return run_search(scope.build())
         job = Job(scope.build)
         return self.searches.cached_report(job) or self.searches.run_job(job, run_search)

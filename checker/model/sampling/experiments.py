@@ -80,7 +80,7 @@ def _with_more_reads(script: Script) -> Script:
     hole does its harm, and the edited rules begin a read just there.
     """
     steps, longer = [*map(parse_step, script.steps)], []
-    numbers = count(max(each.act for each in steps) + 1)
+    numbers = count(max((each.act for each in steps), default=0) + 1)
     for step in steps:
         longer.append(step)
         if step.line and ACTS[(task := parse_task(step.line, is_atomic=False)).name].kind == "read":
@@ -102,7 +102,8 @@ def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozense
 def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
     """Return the harms that a run does even with the repairs of its holes.
 
-    The repaired run may meet other holes. Their repairs are then added too.
+    The repaired run may meet other holes. Their repairs are then added too. It may also send other
+    messages; a harm that it does with no hole open is a violation all the same.
     """
     repairs, holes, harms = excused.replay.repairs, excused.holes, excused.harms
     while harms:
@@ -111,7 +112,5 @@ def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
             break
         repairs = frozenset(with_dependencies([*repairs, *needed]))
         player = excused.replay._replace(repairs=repairs, is_traced=False).play()
-        if player.unmet:
-            return frozenset()
         holes, harms = player.history.holes, harms & player.broken
     return frozenset() if holes else harms

@@ -142,6 +142,13 @@ def risen_holes(scope: Scope, report: Report) -> dict[str, int]:
     }
 
 
+def may_harm_more(scope: Scope, report: Report) -> bool:
+    """Return whether known holes excuse violations in a search, and perhaps more than on record."""
+    if scope.without or not is_comparable(scope, report):
+        return bool(report.known)
+    return bool(risen_holes(scope, report))
+
+
 def added_harm(scope: Scope, report: Report) -> Iterator[str]:
     """Yield each known hole or finding that excuses more violations in a scope than on record."""
     if scope.without or not is_comparable(scope, report):

@@ -6,7 +6,7 @@ runs go through the experiments of `sampling/experiments.py`, if there are more 
 
 from collections import deque
 from collections.abc import Iterator
-from itertools import islice
+from typing import NamedTuple
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.judging import JudgedRule
@@ -31,30 +31,46 @@ MOST_RUNS = 2_000
 """How many of a scope's excused runs are tried, the shortest first."""
 
 
-def wrongly_excused_run(scope: Scope) -> Scope | None:
-    """Return a shrunk run of a scope that is wrongly excused, as a scope of one run; or None."""
-    world = naming.settings_named(scope.name)
-    if world is None or world.script is None or world.script.steps:
-        return None
+class Trial(NamedTuple):
+    """What the experiments have shown about the excused runs of one scope."""
+
+    wrongly_excused: Scope | None = None
+    """A shrunk run that an edit harms, as a scope of one run."""
+    is_complete: bool = False
+    """Whether each excused run was tried as the scope has it."""
+
+
+def try_runs_of(scope: Scope) -> Trial:
+    """Try the runs of a scope that known holes excuse, until one is wrongly excused."""
+    if scope.script is None or scope.without:
+        return Trial()
     rule = scope.build().steps[0].rule
     if not isinstance(rule, JudgedRule):
-        return None
-    repairs = naming.parse_name(scope.name).repairs
-    for tasks in islice(_harmful_paths(rule.space), MOST_RUNS):
-        if REQUEST.is_made:
-            break
-        run = script_of_tasks(world.script, rule.space.stepper.rules, tasks)
-        if run and (shrunk := _shrunk_if_wrongly_excused(run, repairs)):
+        return Trial()
+    parsed = naming.parse_name(scope.name)
+    is_complete = parsed.mode == "raft" and not parsed.stores  # a `Replay` has no other rules
+    for place, tasks in enumerate(_harmful_paths(rule.space)):
+        if place == MOST_RUNS:
+            return Trial()
+        run = script_of_tasks(scope.script, rule.space.stepper.rules, tasks)
+        if run is None:
+            is_complete = False
+        elif shrunk := _shrunk_if_wrongly_excused(run, parsed.repairs):
             about = f"a run of {scope.name} that no known hole explains, shrunk"
-            return scope_with(naming.name_of_run(shrunk, repairs), about)
-    return None
+            found = scope_with(naming.name_of_run(shrunk, parsed.repairs), about)
+            assert found is not None, "the name of a run can be read"
+            return Trial(found)
+    return Trial(is_complete=is_complete and not REQUEST.is_made)
 
 
 def _harmful_paths(space: Space) -> Iterator[list[Doing]]:
-    """Yield the tasks of a shortest path to each transition that breaks an invariant."""
+    """Yield the tasks of a shortest path to each transition that breaks an invariant.
+
+    It ends early after an interrupt.
+    """
     arrivals: dict[State, tuple[State, Move] | None] = {space.first: None}
     waiting = deque(arrivals)
-    while waiting:
+    while waiting and not REQUEST.is_made:
         state = waiting.popleft()
         for move in space.moves(state):
             if move[1] not in arrivals:
@@ -68,7 +84,7 @@ def _harmful_paths(space: Space) -> Iterator[list[Doing]]:
 
 
 def _shrunk_if_wrongly_excused(run: Script, repairs: frozenset[str]) -> Script | None:
-    rules, tolerance = _rules_and_tolerance(naming.name_of_run(run, repairs), run)
+    rules, tolerance = _rules_and_tolerance(run, repairs)
 
     def is_wrongly_excused(player: Player) -> bool:
         return bool(wrongly_excused(excused_in(player, tolerance)))
@@ -84,9 +100,11 @@ def unexcused_invariants(scope: Scope) -> frozenset[str]:
     """Return the invariants that a scope of one run breaks although a known hole is open."""
     if not (scope.script and scope.script.steps):
         return frozenset()
-    return unexcused_in(scope.script, *_rules_and_tolerance(scope.name, scope.script))
+    repairs = naming.parse_name(scope.name).repairs
+    return unexcused_in(scope.script, *_rules_and_tolerance(scope.script, repairs))
 
 
-def _rules_and_tolerance(name: str, run: Script) -> tuple[Rules, Tolerance]:
+def _rules_and_tolerance(run: Script, repairs: frozenset[str]) -> tuple[Rules, Tolerance]:
+    name = naming.name_of_run(run, repairs)
     rules, holes = naming.rules_of(name), naming.tolerated_findings(name)
     return rules, tolerance_for(holes, rules, is_today=run.callers == "today")

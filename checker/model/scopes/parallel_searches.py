@@ -55,6 +55,8 @@ class Job(NamedTuple):
     """Whether the search is probably too short to need the compiled search loops."""
     max_states: int | None = None
     """The number of states after which the search stops unfinished."""
+    is_cached: bool = True
+    """False if the report depends on more than the code, such as on the recorded rules."""
 
     def search(self, model: Model) -> Report:
         """Search the job's model on one core."""
@@ -119,7 +121,7 @@ class Searches(ExitStack):
 
     def cached_report(self, job: Job) -> Report | None:
         """Return a job's cached report or None, and keep the job's cache key for a later write."""
-        stored: Report | None = self._cached_result(job, job.build)
+        stored: Report | None = self._cached_result(job, job.build) if job.is_cached else None
         return None if stored is None else replace(stored, is_cached=True)
 
     def _cached_tally(self, sample: "Sample") -> "Tally | None":

@@ -1,0 +1,79 @@
+"""What `check` does with the trial of a search's excused runs, on a scheduler or when stopped."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.tools.shared_check import SharedRun
+from malachi_model.checker.model.sampling import experiments
+from malachi_model.checker.model.sampling.replaying import Replayed
+from malachi_model.checker.model.scopes import excused_runs
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST
+
+pytestmark = pytest.mark.slow
+
+SCOPE = "open-single:acts=2,faults=0"
+GIVEN = dict.fromkeys(("symmetry", "reduction", "resume"), False) | {"checkpoint": None}
+
+
+@pytest.fixture(scope="module")
+def searched():
+    scope = scope_named(SCOPE)
+    return scope, search(scope.build())
+
+
+@pytest.fixture
+def run(searched, monkeypatch):
+    """A check after an edit, whose recorded rules do no harm at all."""
+    harmless = Replayed(frozenset(), frozenset(), is_same_run=True)
+    monkeypatch.setattr(experiments, "replay_on_recorded_rules", lambda _: harmless)
+    for module in (check_run, experiments):
+        monkeypatch.setattr(module, "are_rules_edited", lambda: True)
+    return SharedRun("json", GIVEN, None, None, reports=[searched])
+
+
+def test_a_wrongly_excused_run_is_shown_although_a_scheduler_does_the_searches(run):
+    run.scheduler = SimpleNamespace()
+
+    run.try_excused_runs()
+
+    assert run.verdict == "broken"
+    assert run.reports[-1][0].is_one_run
+    assert run.reports[-1][1].trace is not None
+
+
+def test_an_interrupted_trial_neither_passes_nor_records(run, monkeypatch, capsys):
+    monkeypatch.setattr(REQUEST, "is_made", True)
+    monkeypatch.setattr(check_run, "record_sizes", pytest.fail)
+
+    run.try_excused_runs()
+    run.record_results()
+
+    assert Exit.UNFINISHED in run.exits
+    assert "nothing is recorded" in capsys.readouterr().err
+
+
+def test_a_trial_that_ends_at_its_limit_names_the_scope(run, monkeypatch, capsys):
+    monkeypatch.setattr(excused_runs, "MOST_RUNS", 0)
+
+    run.try_excused_runs()
+
+    assert SCOPE in capsys.readouterr().err
+
+
+def test_a_harm_that_outlives_the_repairs_counts_although_a_message_is_missing(monkeypatch):
+    monkeypatch.setattr(experiments, "are_rules_edited", lambda: True)
+    monkeypatch.setattr(experiments, "replay_on_recorded_rules", lambda _: None)
+    harms = frozenset({"no_acknowledged_record_is_lost"})
+    repaired = SimpleNamespace(
+        unmet={"2: goes on": ()}, broken=harms, history=SimpleNamespace(holes=frozenset())
+    )
+    replay = SimpleNamespace(repairs=frozenset(), play=lambda: repaired)
+    replay._replace = lambda **_: replay
+    excused = experiments.Excused(replay, harms, frozenset({"late-move"}), frozenset())
+
+    assert experiments.wrongly_excused(excused) == harms
