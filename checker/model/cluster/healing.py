@@ -161,7 +161,7 @@ def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
     elif rules.may_name(work):
         command = SetSegmentReplicas(segment_id, rules.healed_set(work))
         cluster.say(f"{segment_name(segment_id)} moves to {' '.join(command.replica_set)}")
-        cluster.emit(Naming(segment_id, seen, work.spare))
+        cluster.emit(Naming(segment_id, seen, work.spare, work.spare in work.holders))
         cluster.front, reply = rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
         if rules.may_clear_old_copy(reply):
             cluster.order(clearing_arrives, segment_id, work.dead, repairs.next_move(seen))

@@ -544,7 +544,7 @@ def listed_copy_is_deleted(it: Cleared, cluster: Cluster) -> bool:
 def deleted_copy_is_listed(it: Naming, cluster: Cluster) -> bool:
     """Return whether healing records a new replica whose copy has been deleted meanwhile."""
     copy = cluster.copies(it.segment_id).get(it.spare)
-    return bool(it.seen.length) and (copy is None or not copy.records)
+    return it.is_copied and bool(it.seen.length) and (copy is None or not copy.records)
 
 
 @detects("thin-tail", "write-back")

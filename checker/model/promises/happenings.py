@@ -205,6 +205,8 @@ class Naming(NamedTuple):
     segment_id: SegmentId
     seen: Segment
     spare: Broker
+    is_copied: bool
+    """False if the rules name the spare although it has never got the copy."""
 
 
 class Cleared(NamedTuple):

@@ -263,3 +263,13 @@ def test_a_counter_that_a_mute_recovery_has_made_up_is_not_the_known_stale_end()
 
     assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
     assert not player.history.holes
+
+
+def test_a_replica_that_is_listed_without_ever_getting_a_copy_is_no_late_removal():
+    rules = with_changes(DOCUMENTED, {"may_name": lambda *_: True})
+    lines = ("f1 produces a0 at once", "f1 rolls at once")
+    lines += ("f1 replaces b1 by b2 in r0.s0 at once, but the copying fails",)
+    player = played(*lines, rules=rules, brokers=2)
+
+    assert player.broken == {"no_acknowledged_record_is_lost"}
+    assert not player.history.holes
