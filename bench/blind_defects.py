@@ -65,10 +65,10 @@ def main() -> None:
     parser.add_argument("--roles", action="store_true", help="test conformance, and not `check`")
     given = parser.parse_args()
     defects = DEFECTS
-    command = ["simulate", "--repaired"] if given.only_runs else ["check", "-x"]
+    commands = [["simulate", "--repaired"], ["simulate"]] if given.only_runs else [["check", "-x"]]
     if given.target or given.roles:
         defects = tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]
-        command = [*(["simulate"] if given.only_runs else command), "--protocol", "target"]
+        commands = [[*commands[-1], "--protocol", "target"]]
     if given.roles:
         defects = [each for each in defects if "role" in each]
     results, seconds = [], []
@@ -80,7 +80,7 @@ def main() -> None:
                 found = (
                     failure_of_role(copy, defect["role"])
                     if given.roles
-                    else broken_invariant(copy, *command)
+                    else next(filter(None, (broken_invariant(copy, *it) for it in commands)), "")
                 )
             results.append(bool(found))
             seconds.append(cpu_seconds_of_children() - begun)
