@@ -495,6 +495,15 @@ def copy_is_made_too_late(it: Copied, cluster: Cluster) -> bool:
     return listed is None or listed.length == 0
 
 
+@detects("unanswered-removal", "orphan-sweep")
+def deleted_topic_leaves_copies(it: Applied, cluster: Cluster) -> bool:
+    """Return whether a topic is deleted while brokers have copies of it, which nobody removes."""
+    if not isinstance(it.command, commands.DeleteTopic) or cluster.setup.has_instant_delivery:
+        return False
+    has_copies = any(each.range_id.topic == it.command.topic for each in cluster.disks)
+    return has_copies and it.reply == Ok()
+
+
 @detects("late-move", "expected-replicas")
 def move_is_outdated(it: Naming, cluster: Cluster) -> bool:
     """Return whether healing records a new replica although the replica set has since changed."""

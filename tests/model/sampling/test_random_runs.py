@@ -433,3 +433,23 @@ def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invarian
     assert documented.tolerance.holes_of(invariant, harmed.history.holes) == (hole,)
     assert repaired.is_audited
     assert not repaired.broken
+
+
+def test_the_copies_of_a_deleted_topic_outlive_their_retention_until_orphans_are_swept():
+    script = settings_named(
+        "run:roll_at=2,messages=apart,steps=1: f2 produces aaa3 aab0 aac_ and waits at once;"
+        " 2: things settle at once; 3: f1 deletes t;"
+        " 4: f1 expires what is more than 3 records at once"
+    ).script
+    # The audit creates the topic again, which is another hole.
+    without = Protocol(frozenset(with_dependencies(["new-range-ids"])))
+    sweeping = Protocol(without.repairs | {"orphan-sweep"})
+
+    harmed = Player(script, without.rules).play_script()
+    repaired = Player(script, sweeping.rules).play_script()
+
+    (invariant,) = harmed.broken
+    assert invariant == "no_record_outlives_its_retention"
+    assert without.tolerance.holes_of(invariant, harmed.history.holes) == ("unanswered-removal",)
+    assert repaired.is_audited
+    assert not repaired.broken
