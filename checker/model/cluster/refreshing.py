@@ -328,7 +328,7 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
     """[RFR-29] Find each range's end for a recovery; a primary may send records to followers.
 
     A sealed segment ends as the view lists it. For an active one the replicas are asked, and the
-    end is None if the primary does not answer.
+    rules decide what their answers mean, even if the primary is mute.
     """
     ends, mute, unconfirmed = [], set(), {}
     for segment_id, segment in cluster.rules.last_segments(ranges.metadata(cluster.front)):
@@ -346,6 +346,9 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
                 unconfirmed[segment_id] = own
         elif end is None:
             mute.add(segment_id.range_id)
+            answers = _replica_ends(cluster, segment_id, segment)
+            of_followers = {each: answers[each] for each in replicas[1:] if each in answers}
+            end = cluster.rules.recovered_end(segment, of_followers)
         ends.append((segment_id, end))
     return Heard(tuple(ends), frozenset(mute), Map(unconfirmed))
 

@@ -273,3 +273,18 @@ def test_a_replica_that_is_listed_without_ever_getting_a_copy_is_no_late_removal
 
     assert player.broken == {"no_acknowledged_record_is_lost"}
     assert not player.history.holes
+
+
+def test_the_rules_decide_what_the_followers_of_a_mute_primary_tell_a_recovery():
+    def any_answer(_original, _segment, answers):
+        return next(iter(answers.values()), None)
+
+    lines = ("f1 produces a0 at once", "f1 produces c0 at once, but it misses b2")
+    lines += ("f2 restarts at once, but the primary of r0 is mute", "the consumer reads through f2")
+    cluster = {"brokers": 3, "replicas": 3}
+    rules = with_changes(DOCUMENTED, {"recovered_end": any_answer})
+    player = played(*lines, rules=rules, **cluster)
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert not player.history.holes
+    assert not played(*lines, **cluster).broken
