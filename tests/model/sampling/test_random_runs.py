@@ -386,6 +386,10 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
 
 
 RARE_HARMS = {
+    ("older-read", "no_loss_is_told_that_did_not_happen"): (
+        "run:messages=apart,steps=1: f1 refreshes; 2: f1 refreshes; 3: f1 produces baa5 at once;"
+        " 1: goes on; 4: f1 splits r0 at once; 2: goes on; 5: the consumer reads through f1"
+    ),
     ("refused-command", "no_record_outlives_its_retention"): (
         "run:brokers=5,replicas=2,frontends=3,leaders=hashed,messages=apart,steps="
         "1: f2 produces aaa0 aab0 at once, but it misses b4; 2: b3 stops;"
