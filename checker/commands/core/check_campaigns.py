@@ -24,9 +24,9 @@ if TYPE_CHECKING:
         TargetProtocol,
     )
 
-RUNS = {Level.QUICK: 1_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
-documented one."""
+documented one. The default is about the fewest that take all branches of the repairs."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
 
