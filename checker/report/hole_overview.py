@@ -144,10 +144,18 @@ def finding_lines(subject: Bug | Hole) -> dict[str, str]:
     return lines
 
 
-def description_lines(subject: Bug | Hole, *, has_findings: bool = True) -> Iterator[str]:
-    """Yield the text on a bug or a hole, and by default a line for each of its findings."""
+def description_lines(
+    subject: Bug | Hole, *, has_findings: bool = True, is_run_below: bool = False
+) -> Iterator[str]:
+    """Yield the text on a bug or a hole, and by default a line for each of its findings.
+
+    With `is_run_below`, the text points at the run that follows it, and not at a command.
+    """
+    facts = facts_of(subject)
+    if is_run_below:
+        facts["In the model"] = "Its run is below."
     yield f"{subject.name}: {subject.title}"
-    yield from fact_lines(facts_of(subject))
+    yield from fact_lines(facts)
     for place, (name, text) in enumerate(finding_lines(subject).items() if has_findings else ()):
         yield hanging_paragraph(f"{'' if place else 'Findings':<16}{name:<5}", text)
 

@@ -52,6 +52,8 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted
 
+FINDINGS_AND_BUGS = "Each is one run that shows a bug or another flaw. A bug can have several."
+
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[NAME...]")
@@ -184,11 +186,12 @@ def show_bug_or_hole(
     is_whole: bool,
 ) -> None:
     """Describe a bug or a hole. For a bug, add its main finding's run or its own, if it has one."""
-    say("\n".join(description_lines(subject, has_findings=is_whole or isinstance(subject, Hole))))
+    has_findings, is_played = is_whole or isinstance(subject, Hole), subject.name in played
+    say("\n".join(description_lines(subject, has_findings=has_findings, is_run_below=is_played)))
     if isinstance(subject, Bug):
         if subject.hole and (status := status_of(subject.hole)).finding in runs:
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
-        if subject.name in played:
+        if is_played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
         for line in scenario_lines(subject):
             say(line)
@@ -221,7 +224,8 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
     print_results(shown, is_told=bool(names))
     gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
     if searched.caught or searched.unsearched:
-        say(f"{counted(len(searched.caught), 'finding')} reproduced in the model{gone}")
+        total = f"{counted(len(searched.caught), 'finding')} reproduced in the model{gone}"
+        say(total if names else f"{total}. {FINDINGS_AND_BUGS}")
 
 
 def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:

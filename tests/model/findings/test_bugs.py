@@ -118,6 +118,25 @@ def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does
     assert search(model_named(full)).trace is None
 
 
+def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(capsys):
+    assert run(["findings", "short-set"]) == 0
+
+    printed = capsys.readouterr().out
+    assert re.search(r"In the model +Its run is below", printed)
+    assert not re.search(r"findings short-set(?! --issue)", printed)
+
+
+@pytest.mark.slow
+def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, golden):
+    monkeypatch.setattr(command, "FINDINGS", [command.finding_named("F14")])
+
+    assert run(["findings"]) == 0
+
+    last = capsys.readouterr().out.splitlines()[-1]
+    assert "shows a bug" in last
+    golden("findings", last)
+
+
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
     assert run(["findings", "short-set"]) == 0
     assert "This breaks a promise" in capsys.readouterr().out
