@@ -41,6 +41,59 @@ def test_a_record_outlives_the_disk_of_its_primary():
     assert screen.sides[0].verdict == "No invariant is broken"
 
 
+def after_losing(*brokers):
+    losses = (f"{each} loses its disk" for each in brokers)
+    return choose(ask("target"), "produce", "all messages", *losses)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("brokers", [("b3", "b4"), ("b3", "b4", "b1")])
+def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
+    lost = after_losing(*brokers)
+
+    for screen in (lost, choose(lost, "the faults end")):
+        (side,) = screen.sides
+        assert side.verdict == "More disks or copies were lost than the protocol survives"
+        assert (side.is_excused, side.violations) == (True, [])
+        assert f"t/r0/s0: {3 - len(brokers)} of 3" in side.notes[0]
+        assert "promises do not hold" in side.notes[1]
+        assert "service is not due" in side.notes[1]
+        (law,) = (each for each in side.laws if each.startswith("No acknowledged record is lost"))
+        assert "not promised" in law
+
+
+@pytest.mark.slow
+def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request():
+    healed = choose(after_losing("b3"), "the faults end")
+
+    assert healed.sides[0].verdict.startswith("The cluster serves and heals")
+    assert not healed.sides[0].is_excused
+    assert not any("not promised" in each for each in healed.sides[0].laws)
+    assert int(healed.messages[0].split()[1]) > 20
+    assert "p1.1: produce 1 record to t, key a => stored at offset 0 of t/r0\n" in picture(healed)
+    assert choose(healed, "ms pass").sides[0].verdict == "No invariant is broken"
+
+
+@pytest.mark.slow
+def test_a_request_that_leaves_the_picture_is_not_marked_as_gone():
+    screen = choose(ask("target"), *["asks f1"] * 7)
+
+    assert "p7.1" in picture(screen)
+    assert "p1.1" not in picture(screen)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nodes", [("b3", "b4"), ("c1", "c2"), ("f1", "f2")])
+def test_service_is_not_due_until_the_stopped_nodes_restart(nodes):
+    stopped = choose(after_losing(), *(f"{each} crashes" for each in nodes), "the faults end")
+    restarted = choose(stopped, *(f"{each} restarts" for each in nodes), "the faults end")
+
+    assert stopped.sides[0].verdict.startswith("Service is not due")
+    assert stopped.sides[0].is_excused
+    assert " ".join(nodes) in stopped.sides[0].notes[-1]
+    assert restarted.sides[0].verdict.startswith("The cluster serves and heals")
+
+
 def test_going_back_keeps_the_run_until_another_step_is_taken():
     done = choose(ask("target"), "produce", "all messages")
 

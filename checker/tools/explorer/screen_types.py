@@ -54,6 +54,8 @@ class Panel:
     notes: list[str]
     values: dict[str, str]
     laws: list[str]
+    is_excused: bool = False
+    """Whether the faults excuse the protocol from a promise, so that the verdict is no success."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """Draws a cluster of the target protocol: a card for each node, and one for the clients."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import fields
 
 from malachi_model.checker.model.network import wording
@@ -19,10 +19,9 @@ from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import Span
+from malachi_model.reference.target.values import RequestId, Span
 from malachi_model.reference.target.vnode import Vnode
 
-RECENT_CALLS = 6
 WORDS = {
     "v1, f1, b1, c1": "A vnode, a frontend, a broker with its store, and a coordinator.",
     "p1.2": "The second request of the client p1.",
@@ -46,8 +45,8 @@ WORDS = {
 Facts = Iterator[tuple[str, str]]
 
 
-def draw_network(player: Player) -> list[Box]:
-    """Return the picture: the vnodes, the frontends and coordinators, the stores, the clients."""
+def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
+    """Return the picture: a card for each node, and one with these requests of the clients."""
     network, layout = player.network, player.network.layout
 
     def card(name: str) -> Box:
@@ -61,7 +60,7 @@ def draw_network(player: Player) -> list[Box]:
         layout.brokers,
     )
     picture = [Box("cards", boxes=[card(name) for name in row]) for row in rows]
-    if calls := [Box("fact", *each) for each in _calls(player)]:
+    if calls := [Box("fact", *each) for each in _calls(player, requests)]:
         picture.append(Box("cards", boxes=[Box("card", "Clients", boxes=calls)]))
     return picture
 
@@ -168,7 +167,7 @@ def _of_coordinator(coordinator: Coordinator) -> Facts:
         yield f"closes {segment_name(segment_id)}", _fences(coordinator.closings[segment_id])
 
 
-def _calls(player: Player) -> Facts:
-    for call in list(player.truth.calls.values())[-RECENT_CALLS:]:
+def _calls(player: Player, requests: Collection[RequestId]) -> Facts:
+    for call in (each for each in player.truth.calls.values() if each.request in requests):
         result = "no answer yet" if call.result is None else wording.result_text(call.result)
         yield request_name(call.request), f"{wording.operation_text(call.operation)} => {result}"

@@ -4,8 +4,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
+from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
@@ -22,6 +21,7 @@ from malachi_model.checker.tools.explorer.screen_types import (
 )
 from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, MenuEntry
 from malachi_model.checker.tools.explorer.target_picture import WORDS, draw_network, node_values
+from malachi_model.checker.tools.explorer.target_verdicts import invariant_lines, verdict_of
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk, open_target
 from malachi_model.spec.premises import in_words
 
@@ -80,8 +80,6 @@ def _link_of(given: Link, whole: TargetWalk, at: int) -> Link:
 
 def _screen(link: Link, whole: TargetWalk, now: TargetWalk) -> Screen:
     at, warning = len(now.steps), version_warning(link)
-    is_action = at > 0 and not isinstance(now.steps[-1], Serve)
-    sent = now.player.played[-1].sent if is_action else ()
     rules = [MenuEntry("Rules", SPECIFIED, "As specified")]
     rules += [MenuEntry("Defects", it.name, f"{it.name}: {it.change}") for it in TARGET_DEFECTS]
     return Screen(
@@ -101,20 +99,30 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk) -> Screen:
         beside=link.beside,
         switches=[each for each in rules if each.name != whole.rule],
         guide=None,
-        messages=[f"sent: {wording.envelope_text(it.sender, it.to, said)}" for it, said in sent],
+        messages=_messages(now),
         words=WORDS,
     )
+
+
+def _messages(walk: TargetWalk) -> list[str]:
+    """Return the messages that the last step sent, or their number if it ended the faults."""
+    if walk.phase is not None:
+        return [f"sent: {counted(walk.phase.messages, 'message')} in all, not listed here"]
+    sent = walk.player.played[-1].sent if walk.steps else ()
+    return [f"sent: {wording.envelope_text(it.sender, it.to, said)}" for it, said in sent]
 
 
 def _panels(now: TargetWalk, beside: str) -> list[Panel]:
     """Return one panel with the last step's changes, or two with their differences."""
     at = len(now.steps)
     other = now.again(at, beside) if beside else now.again(max(at - 1, 0))
-    own, others = draw_network(now.player), draw_network(other.player)
-    mark_changes(own, draw_network(other.player))
+    # Both pictures have the same requests, or an old one would be marked as gone.
+    requests = now.recent_requests() | (other.recent_requests() if beside else set())
+    own, others = draw_network(now.player, requests), draw_network(other.player, requests)
+    mark_changes(own, draw_network(other.player, requests))
     if not beside:
         return [_panel(now, own, [])]
-    mark_changes(others, draw_network(now.player))
+    mark_changes(others, draw_network(now.player, requests))
     notes = []
     if len(other.steps) < at:
         notes.append(f"Under these rules, step {len(other.steps) + 1} cannot happen.")
@@ -125,10 +133,16 @@ def _panels(now: TargetWalk, beside: str) -> list[Panel]:
 
 def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
     broken = [_violation(len(walk.steps), breach) for breach in walk.player.breaches]
-    verdict = f"{counted(len(broken), 'invariant')} broken" if broken else "No invariant is broken"
-    laws = [f"{in_words(name)} {statement_of(name).clause}" for name in INVARIANTS]
+    verdict = verdict_of(walk)
     return Panel(
-        walk.rule_in_words, picture, verdict, broken, notes, node_values(walk.player), laws
+        walk.rule_in_words,
+        picture,
+        verdict.headline,
+        broken,
+        [*verdict.notes, *notes],
+        node_values(walk.player),
+        list(invariant_lines(walk.player.truth)),
+        verdict.is_excused,
     )
 
 

@@ -19,8 +19,9 @@ from malachi_model.checker.model.network.codecs import Step
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.scope_runs import run_of
-from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.report.target_defects import play_defect
@@ -53,6 +54,7 @@ RECORDED, SETTLE = "next", "all"
 MESSAGES, TIMERS = "Messages in flight", "Timers"
 KEYS = (b"a", b"b")
 GROUP = Group("g")
+RECENT_REQUESTS = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +117,14 @@ class Offer(NamedTuple):
     step: Step
 
 
+class Phase(NamedTuple):
+    """What happened in a step that ends the faults."""
+
+    was_service_due: bool
+    messages: int
+    """How many messages were sent."""
+
+
 class TargetWalk:
     """Takes the steps of one run, under one set of roles."""
 
@@ -126,6 +136,8 @@ class TargetWalk:
         self.tokens: list[str] = []
         self.steps: list[Step] = []
         self.labels = ["The start"]
+        self.phase: Phase | None = None
+        """The result of the last step, if that ended the faults."""
 
     def again(self, steps: int, rule: str | None = None) -> "TargetWalk":
         """Return the first steps of this run, as far as they can happen under the rule."""
@@ -140,14 +152,31 @@ class TargetWalk:
         """Take a step. Raises StepError if it cannot happen, and ModelError if a role raises."""
         refuse_long_run(len(self.steps) + 1)
         label = self.label_of(step)
-        try:
-            list(target_cases.play_steps(self.player, [step], self.subject.title))
-        except StepError as error:
-            reason = str(error).partition(": ")[2]
-            raise StepError(len(self.steps) + 1, reason) from None
+        if (reason := target_cases.why_impossible(self.player, step)) is not None:
+            raise StepError(len(self.steps) + 1, reason)
+        if isinstance(step, Serve):
+            self.phase = self._end_faults(step)
+        else:
+            self.phase = None
+            with playing(self.player, self.subject.title):
+                self.player.do(step)
         self.tokens.append(token)
         self.steps.append(step)
         self.labels.append(label)
+
+    def _end_faults(self, plan: Serve) -> Phase:
+        service, begun = Service(self.player, plan), len(self.player.played)
+        with playing(self.player, self.subject.title):
+            service.play()
+        return Phase(service.is_due, sum(len(each.sent) for each in self.player.played[begun:]))
+
+    def recent_requests(self) -> set[RequestId]:
+        """Return the last requests of all, and the last that were steps of their own.
+
+        A step that ends the faults makes many requests, which must not hide those of the user.
+        """
+        chosen = [step.request for step in self.steps if isinstance(step, actions.Ask)]
+        return {*chosen[-RECENT_REQUESTS:], *list(self.player.truth.calls)[-RECENT_REQUESTS:]}
 
     def take(self, token: str) -> None:
         """Take the choice with this id. Raises ExplorerError if it is not offered."""

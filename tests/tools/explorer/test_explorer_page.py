@@ -74,6 +74,22 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
 
 
 @pytest.mark.slow
+def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, server):
+    page.goto(f"{server.address}#target")
+    for words in ("produce", "all messages arrive, until", "b3 loses its disk", "the faults end"):
+        page.click(f"#choices >> text={words}")
+        page.evaluate("queue")
+    assert "serves and heals" in text(page, ".verdict.good")
+    assert "None between servers" not in text(page, "#messages")
+
+    for words in ("b4 loses its disk", "b1 loses its disk"):
+        page.click(f"#choices >> text={words}")
+        page.evaluate("queue")
+    assert "than the protocol survives" in text(page, ".verdict")
+    assert page.locator(".verdict.good").count() == 0
+
+
+@pytest.mark.slow
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
     page.goto(server.address)
     page.click("text=Why a sealed length")

@@ -179,13 +179,13 @@ function box({ kind, title, text, boxes, style, note, is_changed, was }) {
     boxes.length && make("div inside", boxes.map(box)));
 }
 
-function side({ rules, picture, verdict, violations, notes, values, laws }, index) {
+function side({ rules, picture, verdict, violations, notes, values, laws, is_excused }, index) {
   const isPlain = !shown.beside && !/(^|&)rule=/.test(shown.link);
   return make("div side",
     make("div", !isPlain && make("h3 rules", rules), index && make("p actions",
       button("Go on under these rules", () => go({ swap: true })), button("Close", () => go({ beside: "" })))),
     make("div",
-      folded(`verdict ${violations.length ? "bad" : shown.is_log ? "" : "good"}`, verdict, () => shown.is_log ?
+      folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
         [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
         [make("p", "These are judged at each step:"), make("ul", laws.map((each) => make("li", each)))]),
       violations.slice(0, 1).map(violation),

@@ -1,0 +1,82 @@
+"""Says what a run of the target protocol shows: what is broken, promised, and due."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.copy_invariants import (
+    a_sealed_segment_is_on_a_majority,
+    no_acknowledged_record_is_lost,
+)
+from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
+from malachi_model.checker.model.network.truth import Truth, segment_name
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.target_walk import TargetWalk
+from malachi_model.spec.premises import in_words
+
+OF_COPIES = (no_acknowledged_record_is_lost, a_sealed_segment_is_on_a_majority)
+"""These count a lost copy as a holder, so they pass even if no copy is left."""
+NO_PROMISES = (
+    "The promises do not hold for this run: acknowledged records may be lost, and service is not"
+    " due."
+)
+SERVICE_NEEDS = (
+    "Service needs every vnode, a frontend, a coordinator, and a majority of each segment's copies"
+    " on running brokers."
+)
+
+
+class Verdict(NamedTuple):
+    """The headline of a panel, and the sentences that explain it."""
+
+    headline: str
+    notes: tuple[str, ...] = ()
+    is_excused: bool = False
+
+
+def verdict_of(walk: TargetWalk) -> Verdict:
+    """Return the verdict on a run, as it is after its last step."""
+    player = walk.player
+    if player.breaches:
+        return Verdict(f"{counted(len(player.breaches), 'invariant')} broken")
+    if losses := tuple(_excess_losses(player.truth)):
+        headline = "More disks or copies were lost than the protocol survives"
+        return Verdict(headline, (*losses, NO_PROMISES), is_excused=True)
+    if walk.phase is None:
+        return Verdict("No invariant is broken")
+    if walk.phase.was_service_due:
+        return Verdict(
+            "The cluster serves and heals, and no invariant is broken",
+            ("Every valid request succeeded. Healing did all that the running brokers allow.",),
+        )
+    notes = [SERVICE_NEEDS]
+    if stopped := " ".join(sorted(player.network.stopped)):
+        notes.append(f"Still stopped: {stopped}. Restart them, and end the faults again.")
+    return Verdict(
+        "Service is not due, so serving and healing were not judged", tuple(notes), is_excused=True
+    )
+
+
+def invariant_lines(truth: Truth) -> Iterator[str]:
+    """Yield each invariant with its clause, and with its limit if it does not always apply."""
+    has_lost_too_much = any(_excess_losses(truth))
+    for name, invariant in INVARIANTS.items():
+        line = f"{in_words(name)} {statement_of(name).clause}"
+        if invariant in SERVICE_INVARIANTS:
+            line += " (only when the faults end and service is due)"
+        elif invariant in OF_COPIES and has_lost_too_much:
+            line += " (not promised here: too many copies are lost)"
+        yield line
+
+
+def _excess_losses(truth: Truth) -> Iterator[str]:
+    """Yield a sentence on each listed segment that has lost the majority of its copies."""
+    majority = truth.settings.replicas // 2 + 1
+    for segment in truth.listed():
+        listed = len(segment.replicas)
+        intact = sum(truth.copy_on(disk, segment) is not None for disk in segment.replicas)
+        if intact < min(majority, listed):
+            yield (
+                f"Intact copies of {segment_name(segment.id)}: {intact} of {listed}."
+                f" The protocol needs {majority}."
+            )
