@@ -203,7 +203,7 @@ class Walk:
             return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
                 tuple(each.token for each in self.stage.replay(self.path[self.at], moves)[1:]),
-                tuple(each.label for each in moves),
+                tuple(stages.readable(each.label) for each in moves),
             )
         states, other = counted(report.states, "state"), " other" * bool(broken)
         if report.stopped_by is not None:

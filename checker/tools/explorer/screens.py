@@ -33,7 +33,7 @@ from malachi_model.checker.tools.explorer.screen_types import (
     ShownViolation,
     clause_violation,
 )
-from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
+from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path, readable
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
 from malachi_model.spec.premises import in_words
 
@@ -73,7 +73,8 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
         walk.beside = request.beside
     if request.swap and walk.beside:
         walk.swap_rules()
-    left = str(replace(before, at=steps, state="")), f"{counted(steps, 'step')}, to: {last.label}"
+    end = f"{counted(steps, 'step')}, to: {readable(last.label)}"
+    left = str(replace(before, at=steps, state="")), end
     return replace(
         screen_of(walk),
         left=left if steps and last not in walk.path else None,
@@ -109,6 +110,7 @@ def screen_of(walk: Walk) -> Screen:
         group = choice.group
         return group != CASE, group == FAULTS, not group.startswith("Frontend"), group
 
+    choices = sorted(walk.stage.choices(walk.past), key=sort_key)
     return Screen(
         link=str(walk.link),
         title=subject.title,
@@ -116,12 +118,12 @@ def screen_of(walk: Walk) -> Screen:
         scope=subject.scope,
         notices=walk.notices,
         at=walk.at,
-        labels=[each.label for each in steps],
+        labels=[readable(each.label) for each in steps],
         breaking=sorted({each.step for each in violations_of_run(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
         flags=opened | {each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
         sides=panels_of(walk),
-        choices=sorted(walk.stage.choices(walk.past), key=sort_key),
+        choices=[each._replace(label=readable(each.label)) for each in choices],
         ahead="".join(planned[walk.at : walk.at + 1]),
         beside=walk.beside,
         switches=[
@@ -225,7 +227,7 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         picture,
         verdict + " in the reference, which the picture shows" * bool(failed),
         failed + broken,
-        [*notes, *path[-1].notes],
+        [*map(readable, notes), *path[-1].notes],
         stage.values(path[-1]),
         [f"{in_words(name)} {clause}" for name, clause in stage.laws.items()],
     )

@@ -15,6 +15,7 @@ from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import snapshots
 from malachi_model.checker.tools.explorer.links import checksum
 from malachi_model.checker.tools.explorer.snapshots import BROKER, COORDINATOR, COPY, OTHERS
@@ -22,6 +23,10 @@ from malachi_model.checker.tools.explorer.snapshots import BROKER, COORDINATOR, 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"
 """The suffix that makes a step's id in a link unique if two outcomes have the same label."""
+PAGE = re.compile(
+    r": gets (?P<values>nothing|\d+( \d+)*)(, (?P<skips>\d+) skipped)?, then (?=source|its start)"
+)
+"""Matches a page in the label of a consumer's read: `gets 0, 1 skipped, then source 0`."""
 MISHAPS = ("spares", "shortages", "failovers", "deaths", "failures", "restarts", "mutes", "crashes")
 """The budgets that count faults, such as `restarts`, in the scopes that have a consumer.
 
@@ -91,6 +96,22 @@ def outcome_id(step: str, label: str) -> str:
     if step in {"an act begins", "a message arrives", "the audit"}:  # those of the open search
         label = with_old_records(label)
     return f"{slug(step)}~{checksum(in_old_wording(label))[:4]}"
+
+
+def readable(text: str) -> str:
+    """Spell out the page in a step's label, whose values are digits and look like offsets.
+
+    Links and cases hold the label of the model, so this is only for display.
+    """
+
+    def spelled_out(page: re.Match[str]) -> str:
+        values = [f"“{each}”" for each in page["values"].split() if each != "nothing"]
+        got = f"the value{'s' * (len(values) > 1)} {' '.join(values)}" if values else "no record"
+        if page["skips"]:
+            got += f" and {counted(int(page['skips']), 'skip')}"
+        return f": gets {got}, and goes on from "
+
+    return PAGE.sub(spelled_out, text)
 
 
 def matching_choices(choices: Sequence[Choice], token: str) -> list[Choice]:

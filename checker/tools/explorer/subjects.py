@@ -47,7 +47,13 @@ from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStepper
 from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
 from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpack
-from malachi_model.checker.tools.explorer.stages import ModelStepper, Stepper, outcome_id, slug
+from malachi_model.checker.tools.explorer.stages import (
+    ModelStepper,
+    Stepper,
+    outcome_id,
+    readable,
+    slug,
+)
 
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
@@ -274,7 +280,7 @@ def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
     stage = subject.stepper_for(SPECIFIED)
     path = [stage.first]
     for label in (*lesson.given, *(task.step for task in lesson.tasks)):
-        tokens = {each.label: each.token for each in stage.choices(path)}
+        tokens = {readable(each.label): each.token for each in stage.choices(path)}
         visit = stage.take(path, tokens.get(label, ""))
         if visit is None:
             said = scope_cases.possible_steps_text([repr(each) for each in tokens])
@@ -292,8 +298,22 @@ def bug_subject(bug: Bug) -> ExplorerSubject:
         )
     finding = finding_named(status_of(bug.hole).finding if bug.hole else bug.finding)
     if finding is not None:
-        return evidence_subject(finding)
+        return finding_subject(bug, finding)
     return scenario_subject(bug) if bug.scenarios else script_subject(bug)
+
+
+def finding_subject(bug: Bug, finding: Finding) -> ExplorerSubject:
+    """Open the run of a bug's finding under the bug's name, and say which run that is."""
+    about = (
+        f"{bug.seen_as} This is the shortest run of the bug's finding {finding.name}:"
+        f" {finding.meaning}."
+    )
+    if bug.hole:
+        about += (
+            f" The command “{PROGRAM} findings {bug.name}” prints a run with the calls of today's"
+            " Malachi, whose cluster and steps may differ."
+        )
+    return replace(evidence_subject(finding), title=f"{bug.name}: {bug.title}", about=about)
 
 
 def script_subject(bug: Bug) -> ExplorerSubject:

@@ -264,6 +264,17 @@ def test_the_picture_shows_what_a_lesson_tells(name, at, told):
     assert told in picture(look(finished(name).link, at=at))
 
 
+def test_the_lesson_on_expired_offsets_says_gap_and_quotes_its_values():
+    screen = finished("lesson-5")
+
+    assert "hole" not in repr(replace(lessons()["lesson-5"], scope=""))
+    assert screen.labels[13].endswith(
+        "gets the value “0” and 1 skip, and goes on from source 0, offset 3"
+    )
+    assert screen.labels[13] in [each.label for each in look(screen.link, at=12).choices]
+    assert "gets no record" in look(screen.link, beside="D52").sides[1].notes[0]
+
+
 def test_who_leaves_a_lesson_is_shown_the_way_back():
     assert after("lesson-1", "f1 opens", "f1 sends the fence").guide.back == 1
 

@@ -13,6 +13,7 @@ from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.tools.explorer.bundle import zip_sources
 from malachi_model.checker.tools.explorer.screen_types import ScreenRequest
 from malachi_model.checker.tools.explorer.screens import handle_request
@@ -27,6 +28,10 @@ def assert_opens_with_its_run(bug):
     screen = handle_request(ScreenRequest(bug.name))
     end = handle_request(ScreenRequest(screen.link, at=len(screen.labels) - 1))
 
+    assert screen.title == f"{bug.name}: {bug.title}"
+    if bug.hole:
+        assert f"shortest run of the bug's finding {status_of(bug.hole).finding}:" in screen.about
+        assert f"findings {bug.name}" in screen.about
     assert end.notices == []
     assert end.sides[0].violations
     assert handle_request(ScreenRequest(end.link)).sides == end.sides
