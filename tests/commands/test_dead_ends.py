@@ -24,14 +24,14 @@ def with_incident(tmp_path, monkeypatch):
 @pytest.mark.slow
 def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
     assert run(["explore", "expired-range", "--terminal"]) == Exit.OK
-    assert capsys.readouterr().out.startswith("F15 ")
+    assert capsys.readouterr().out.startswith("expired-range: ")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "title"),
     [
-        ("blank-primary", "F35 "),
+        ("blank-primary", "blank-primary: "),
         ("empty-before-last", "empty-before-last: "),
     ],
 )
