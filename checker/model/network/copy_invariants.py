@@ -4,6 +4,8 @@ Each function returns the harm in words, or None if its invariant holds. A seal 
 harms no client until the next fault, so these look at the disks.
 """
 
+from collections.abc import Iterator
+
 from malachi_model.checker.model.network.truth import Truth, range_name, segment_name
 from malachi_model.reference.target.values import Segment
 
@@ -60,6 +62,19 @@ def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
                 f"{broker} has other records in {segment_name(segment.id)} than were stored first"
             )
     return None
+
+
+def excess_losses(truth: Truth) -> Iterator[str]:
+    """Yield a sentence on each listed segment that has lost the majority of its copies."""
+    majority = truth.settings.replicas // 2 + 1
+    for segment in truth.listed():
+        listed = len(segment.replicas)
+        intact = sum(truth.copy_on(disk, segment) is not None for disk in segment.replicas)
+        if intact < min(majority, listed):
+            yield (
+                f"Intact copies of {segment_name(segment.id)}: {intact} of {listed}."
+                f" The protocol needs {majority}."
+            )
 
 
 COPY_INVARIANTS = (

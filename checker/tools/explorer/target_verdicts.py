@@ -5,11 +5,12 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.network.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
+    excess_losses,
     no_acknowledged_record_is_lost,
 )
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
-from malachi_model.checker.model.network.truth import Truth, segment_name
+from malachi_model.checker.model.network.truth import Truth
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk
 from malachi_model.spec.premises import in_words
@@ -39,7 +40,7 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     player = walk.player
     if player.breaches:
         return Verdict(f"{counted(len(player.breaches), 'invariant')} broken")
-    if losses := tuple(_excess_losses(player.truth)):
+    if losses := tuple(excess_losses(player.truth)):
         headline = "More disks or copies were lost than the protocol survives"
         return Verdict(headline, (*losses, NO_PROMISES), is_excused=True)
     if walk.phase is None:
@@ -59,7 +60,7 @@ def verdict_of(walk: TargetWalk) -> Verdict:
 
 def invariant_lines(truth: Truth) -> Iterator[str]:
     """Yield each invariant with its clause, and with its limit if it does not always apply."""
-    has_lost_too_much = any(_excess_losses(truth))
+    has_lost_too_much = any(excess_losses(truth))
     for name, invariant in INVARIANTS.items():
         line = f"{in_words(name)} {statement_of(name).clause}"
         if invariant in SERVICE_INVARIANTS:
@@ -67,16 +68,3 @@ def invariant_lines(truth: Truth) -> Iterator[str]:
         elif invariant in OF_COPIES and has_lost_too_much:
             line += " (not promised here: too many copies are lost)"
         yield line
-
-
-def _excess_losses(truth: Truth) -> Iterator[str]:
-    """Yield a sentence on each listed segment that has lost the majority of its copies."""
-    majority = truth.settings.replicas // 2 + 1
-    for segment in truth.listed():
-        listed = len(segment.replicas)
-        intact = sum(truth.copy_on(disk, segment) is not None for disk in segment.replicas)
-        if intact < min(majority, listed):
-            yield (
-                f"Intact copies of {segment_name(segment.id)}: {intact} of {listed}."
-                f" The protocol needs {majority}."
-            )
