@@ -63,6 +63,19 @@ def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("brokers", "is_told"), [(("b3",), False), (("b3", "b4", "b1"), True)])
+def test_a_saved_run_says_if_it_has_lost_most_copies(brokers, is_told, tmp_path, capsys):
+    ended = choose(after_losing(*brokers), "the faults end")
+    (case := tmp_path / "lost.toml").write_text(ask(ended.link, save=True).saved)
+
+    assert run(["run", str(case)]) == Exit.OK
+
+    said = capsys.readouterr().out
+    assert ("Intact copies of t/r0/s0: 0 of 3" in said) == is_told
+    assert ("service is not due" in said) == is_told
+
+
+@pytest.mark.slow
 def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request():
     healed = choose(after_losing("b3"), "the faults end")
 

@@ -235,7 +235,7 @@ class WriteSummary:
     is_empty: bool
     """Whether the run did nothing: it sent no batch, and ends with no topic and no log."""
     notes: tuple[str, ...]
-    """Notes on the topics and ranges that refuse writes at the end. No invariant forbids that."""
+    """What is wrong at the end although no invariant forbids it, such as a range without writes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from malachi_model.checker.model.cases.case_types import CaseResult, Heading, Ta
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
+from malachi_model.checker.model.network.copy_invariants import excess_losses
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run, with_messages_judged
@@ -33,6 +34,7 @@ MOST_NODES = 64
 MOST_BUSY_ROUNDS = 100
 SHOWN = 6
 """How many of the messages in flight an error names."""
+NOT_DUE = "service is not due, so serving and healing are not judged"
 
 
 class Script(NamedTuple):
@@ -168,8 +170,11 @@ def _why_not_served(plan: Serve) -> str | None:
 
 def play_steps(
     player: Player, steps: Sequence[Step], who: str, *, is_counterexample: bool = False
-) -> Iterator[Step]:
-    """Take the steps up to the first breach, and yield each. Raises StepError and ModelError."""
+) -> Iterator[tuple[Step, bool]]:
+    """Take the steps up to the first breach. Raises StepError and ModelError.
+
+    Yields each step, and whether it has ended the faults although service was not due.
+    """
     for number, step in enumerate(steps, 1):
         if (reason := why_impossible(player, step)) is not None:
             # Which messages and copies there are depends on the roles.
@@ -177,12 +182,13 @@ def play_steps(
             if is_counterexample and depends_on_rules:
                 reason = f"the rules no longer allow this run, as after a fix: {reason}"
             raise StepError(number, reason)
+        is_excused = False
         with playing(player, who):
             if isinstance(step, Serve):
-                Service(player, step).play()
+                is_excused = not Service(player, step).play()
             else:
                 player.do(step)
-        yield step
+        yield step, is_excused
         if player.breaches:
             return
 
@@ -193,9 +199,14 @@ def run_target_case(case: TargetCase) -> CaseResult:
     player = Player(script.layout, roles_of(case))
     taken = []
     who = f"the case {case.heading.name}"
-    for step in play_steps(player, script.steps, who, is_counterexample=case.breaks is not None):
+    notes = []
+    steps = play_steps(player, script.steps, who, is_counterexample=case.breaks is not None)
+    for step, is_excused in steps:
         if isinstance(step, Serve):
-            taken.append(case_types.StepDone(wording.line_text(step), ("the cluster goes on",)))
+            effect = NOT_DUE if is_excused else "the cluster goes on"
+            taken.append(case_types.StepDone(wording.line_text(step), (effect,)))
+            if is_excused:
+                notes.append(f"in step {len(taken)}, {NOT_DUE}")
         else:
             played = player.played[-1]
             effects = wording.effect_lines(played, player.network)
@@ -205,7 +216,8 @@ def run_target_case(case: TargetCase) -> CaseResult:
         for name, harm in with_messages_judged(Run(player, ())).player.breaches
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
-    return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player))
+    notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))
+    return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes))
 
 
 def _wrong_replies(
@@ -223,9 +235,9 @@ def _wrong_replies(
             yield case_types.CaseMismatch(number, taken[number - 1].said, "reply", wanted, got)
 
 
-def _summary_of(player: Player) -> case_types.WriteSummary:
+def _summary_of(player: Player, notes: Sequence[str]) -> case_types.WriteSummary:
     calls = player.truth.calls.values()
     writes = [call.result for call in calls if isinstance(call.operation, Produce)]
     succeeded = sum(isinstance(each, Placement) for each in writes)
     is_empty = all(call.result is None or isinstance(call.result, Refusal) for call in calls)
-    return case_types.WriteSummary(len(writes), succeeded, is_empty, ())
+    return case_types.WriteSummary(len(writes), succeeded, is_empty, tuple(notes))
