@@ -11,8 +11,10 @@ from shutil import copytree, ignore_patterns
 
 import pytest
 import yaml
+from markdown_it import MarkdownIt
 
 from bench.checkouts import commit_all
+from malachi_model.checker.conform.roles.skeleton import role_skeleton
 
 ROOT = Path(__file__).resolve().parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text("utf-8"))
@@ -133,11 +135,11 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
 
 
-def last_step(folder, ended=0, **given):
-    """Run the step `Run` with a program that prints its arguments, and exits with `ended`."""
+def last_step(folder, ended=0, script="printf '%s\\n' \"$@\"", **given):
+    """Run the step `Run` with a script for the program, which then exits with `ended`."""
     program = folder / "malachi-model" / "bin" / "malachi-model"
     program.parent.mkdir(parents=True)
-    program.write_text(f"#!/bin/sh\nprintf '%s\\n' \"$@\"\nexit {ended}\n")
+    program.write_text(f"#!/bin/sh\n{script}\nexit {ended}\n")
     program.chmod(0o755)
     inputs = {"COMMAND": "conform run", "ARGUMENTS": "", "ACCEPT": ""} | given
     runner = {"RUNNER_TEMP": str(folder), "GITHUB_STEP_SUMMARY": "summary.md"}
@@ -149,6 +151,35 @@ def last_step(folder, ended=0, **given):
         text=True,
         check=False,
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "code", "words"),
+    [
+        ("-m malachi_model.checker conform serve --role store", 0, "the store passes 1 run"),
+        ("store.py", 1, "This breaks TGT-1"),
+        ("-c 'input(); exit(\"<b>gone\")'", 1, "ended with exit code 1"),
+    ],
+    ids=["passes", "fails", "dies"],
+)
+def test_the_action_tests_a_role(program, code, words, tmp_path):
+    python = shlex.quote(sys.executable)
+    (tmp_path / "store.py").write_text(role_skeleton("store"), "utf-8")
+    (tmp_path / "summary.md").touch()
+    arguments = f"--role store --only plain-requests -- {python} {program}"
+
+    done = last_step(
+        tmp_path, script=f'exec {python} -m malachi_model.checker "$@"', ARGUMENTS=arguments
+    )
+
+    page = (tmp_path / "summary.md").read_text("utf-8")
+    junit = (tmp_path / "malachi-reports" / "junit.xml").read_text("utf-8")
+    assert done.returncode == code, done.stderr
+    assert page.startswith(f"## Conformance: the store {'fails' if code else 'passes'}")
+    assert words in page
+    assert "<b>" not in MarkdownIt().render(page)
+    assert 'name="plain-requests"' in junit
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """What `conform run`, `serve` and `init` do with `--role`."""
 
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -11,6 +11,7 @@ from typing import Any
 from malachi_model.checker.conform.channel import Line, format_transcript
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError, start_over_pipes
+from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import trials
@@ -28,7 +29,10 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import progress_line, say, write_file
-from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.support.wording import counted, cut_middle, printable
+
+PAGE_LINES = 200
+"""The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,7 @@ class RoleOptions:
     no_shrink: bool
     save: Path | None
     junit_path: Path | None
+    markdown_path: Path | None
     transcript_path: Path | None
     start_ms: int
     turn_ms: int
@@ -80,6 +85,8 @@ class Results:
     """Set if the run has failed because the program hung, died or wrote nonsense."""
     steps: int = 0
     """How many steps the program's nodes took in the runs that passed."""
+    remarks: list[str] = field(default_factory=list)
+    """For each run that passed but did not go as it is written, the reason."""
 
 
 def run_role(asked: RoleOptions) -> int:
@@ -93,22 +100,22 @@ def run_role(asked: RoleOptions) -> int:
             raise CommandError(f"{error}; no {asked.role} was judged") from None
         finally:
             programs.close()
+    report: list[str] = []
+    for line in report_lines(asked, results):
+        say(printable(line))
+        report.append(line)
     if results.failed is None and not results.steps:
         said = f"no step of the selected runs reaches a {asked.role}: select others"
         raise CommandError(said, Exit.UNDETERMINED)
-    if results.failed is None:
-        count = counted(len(results.passed), "run")
-        say(f"the {asked.role} passes {count}, in which it took {counted(results.steps, 'step')}")
-    else:
-        if results.error is None:
-            report_failure(*results.failed)
-        offer_replay(asked, *results.failed)
-        say(f"the {asked.role} fails, after {len(results.passed)} of {len(plays)} runs had passed")
+    verdict = verdict_line(asked.role, results, len(plays))
+    say(verdict)
     write_transcript(
         asked, programs.lines if results.failed is None else results.failed[1].transcript
     )
     if asked.junit_path is not None:
         write_file(asked.junit_path, junit_report(asked.role, results))
+    if asked.markdown_path is not None:
+        write_file(asked.markdown_path, markdown_report(verdict, report))
     if results.error is not None:
         raise results.error
     return Exit.OK if results.failed is None else Exit.BROKEN
@@ -150,7 +157,7 @@ def saved_play(path: Path) -> Play:
 
 def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
     """Play the runs up to the first that fails, and shrink that one."""
-    results, remarks = Results(), []
+    results = Results()
     with progress_line() as show:
         for name, play in plays.items():
             if show is not None:
@@ -170,9 +177,7 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
             results.passed.append(name)
             results.steps += trial.cast.steps
             if trial.remark:
-                remarks.append(f"{name}: {trial.remark}")
-    for remark in remarks:
-        say(printable(remark))
+                results.remarks.append(f"{name}: {trial.remark}")
     return results
 
 
@@ -184,15 +189,28 @@ def program_error(error: ProgramError, name: str) -> CommandError:
     return CommandError(said, Exit.BROKEN, last_lines(error.complaints))
 
 
-def report_failure(name: str, failure: Failure) -> None:
-    """Print a failing run."""
-    say(printable(f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"))
-    for line in failure.lines():
-        say(printable(line))
+def report_lines(asked: RoleOptions, results: Results) -> Iterator[str]:
+    """Yield the remarks, the failing run, and the command that plays it again."""
+    yield from results.remarks
+    if results.failed is None:
+        return
+    name, failure = results.failed
+    if results.error is None:
+        yield f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"
+        yield from failure.lines()
+    yield f"again: {prepare_replay(asked, name, failure)}"
 
 
-def offer_replay(asked: RoleOptions, name: str, failure: Failure) -> None:
-    """Print the command that plays a failing run again, and save the run if that is asked."""
+def verdict_line(role: str, results: Results, selected: int) -> str:
+    """Return the last line of the report."""
+    if results.failed is not None:
+        return f"the {role} fails, after {len(results.passed)} of {selected} runs had passed"
+    count = counted(len(results.passed), "run")
+    return f"the {role} passes {count}, in which it took {counted(results.steps, 'step')}"
+
+
+def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
+    """Return the command that plays a failing run again, and save the run if that is asked."""
     if asked.save is not None:
         stem = f"{asked.role}-{Path(name).stem.removeprefix(f'{asked.role}-')}"
         path = asked.save / f"{stem}.toml"
@@ -208,7 +226,7 @@ def offer_replay(asked: RoleOptions, name: str, failure: Failure) -> None:
         selection = ["--seed", name.partition("-")[2], "--walks", "1", "--only", name]
     else:
         selection = ["--only", name]
-    say(f"again: {asked.command(*selection)}")
+    return asked.command(*selection)
 
 
 def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
@@ -226,6 +244,17 @@ def junit_report(role: str, results: Results) -> str:
         result = ci_formats.junit_failure(printable(failure.title), "fail", text)
         cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
     return ci_formats.junit_xml({"malachi-model conform": cases}, ("role", role), is_strict=True)
+
+
+def markdown_report(verdict: str, report: Sequence[str]) -> str:
+    """Return the page for a CI job. Of a long report it has the end, which names the breach."""
+    page = [f"## Conformance: {verdict}"]
+    if len(report) > PAGE_LINES:
+        page += ["", f"The job's log has {counted(len(report) - PAGE_LINES, 'earlier line')}."]
+    if report:
+        shown = (cut_middle(printable(line), WIDTH) for line in report[-PAGE_LINES:])
+        page += ["", *ci_formats.code_block("\n".join(shown))]
+    return "\n".join([*page, ""])
 
 
 def role_options(given: Mapping[str, Any]) -> RoleOptions:

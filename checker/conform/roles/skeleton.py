@@ -16,6 +16,24 @@ METHOD = '''
         """
         # FILL IN
 '''
+STARTS = {
+    "store": "The store formats a blank disk, or else fences its open copies (TGT-1, TGT-2).",
+    "vnode": "The vnode starts with `self.durable`, or with `self.first_entries` if that is empty.",
+    "coordinator": "The coordinator starts, and remembers nothing. It waits for its first tick.",
+    "frontend": "The frontend starts without jobs. It keeps only `taken`, in `self.durable`.",
+}
+TICKS = {
+    "store": "The timer fires. A store does nothing: whoever waits for it asks again.",
+    "vnode": "The timer fires. The vnode checks each disk, and repeats its open handovers.",
+    "coordinator": "The timer fires. The coordinator acts on its reports, and asks again (TGT-46).",
+    "frontend": "The timer fires. Each job asks again, or gives up if it is late (TGT-45).",
+}
+
+
+def _sentence(role: str, kind: type) -> str:
+    """Say what an event means. What a start and a tick mean depends on the role."""
+    by_role = {Start: STARTS, Tick: TICKS}.get(kind)
+    return by_role[role] if by_role else (kind.__doc__ or "").partition("\n")[0]
 
 
 def role_skeleton(role: str) -> str:
@@ -24,7 +42,7 @@ def role_skeleton(role: str) -> str:
     methods = "".join(
         METHOD.format(
             name=kind.__name__,
-            sentence=(kind.__doc__ or "").partition("\n")[0],
+            sentence=_sentence(role, kind),
             fields=", ".join(field_types(kind)) or "none",
         )
         for kind in kinds

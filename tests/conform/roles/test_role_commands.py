@@ -9,8 +9,11 @@ from pathlib import Path
 
 import jsonschema_rs
 import pytest
+from markdown_it import MarkdownIt
 
+from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
 from malachi_model.checker.conform.roles.hash_races import hash_races
@@ -192,3 +195,27 @@ def test_a_skeleton_speaks_the_protocol_and_fails_by_a_rule(role, tmp_path, caps
     assert run(["conform", "run", *options, "--", sys.executable, "-S", str(file)]) == Exit.BROKEN
 
     assert "This breaks" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_a_skeleton_describes_the_start_and_the_tick_of_its_own_role(role):
+    said = dict(re.findall(r'def on_(Start|Tick).*\n +"""(.*)', role_skeleton(role)))
+
+    assert "DURABLE" not in role_skeleton(role)
+    assert said["Start"].startswith(f"The {role} ")
+    assert ("does nothing" in said["Tick"]) == (role == "store")
+
+
+def test_the_page_of_a_role_keeps_text_as_text_and_fits_the_limit():
+    text = "```\n<b>[a](b) \x1b[2J\n# *c*"
+    long = ["\N{GRINNING FACE}" * 1_000] * 1_000
+
+    page = markdown_report("the store fails", [*long, text, "This breaks TGT-1"])
+
+    kinds = [
+        each.type for each in MarkdownIt().parse(page) if each.level == 0 and each.nesting >= 0
+    ]
+    assert kinds == ["heading_open", "paragraph_open", "fence"]
+    assert "\x1b" not in page
+    assert "This breaks TGT-1" in page
+    assert len(page.encode()) < MOST_BYTES
