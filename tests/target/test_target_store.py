@@ -334,6 +334,7 @@ def test_a_batch_is_located_only_below_the_seal_and_by_a_whole_copy():
     assert node.gets(Locate(Q, sealed(11))) == to_frontend(Absent(Q, S0))
     assert node.gets(Locate(R, sealed(12))) == to_frontend(Absent(R, S0))
     assert node.ignores(Locate(R, sealed(13)))
+    assert node.ignores(Locate(Q, sealed(13)))
 
 
 def test_an_inventory_has_every_copy_that_is_not_removed():

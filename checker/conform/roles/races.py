@@ -115,6 +115,16 @@ def healing_after_damage(stage: Stage) -> None:
     stage.release()
 
 
+@arranged()
+def short_copy_has_the_batch(stage: Stage) -> None:
+    """A frontend looks for its batch, and only a copy that has it but lacks the next is asked."""
+    primary, follower, short = arrangements.first_replicas(stage)
+    stage.begin(batch("a"), lose=kind("Stored"))
+    stage.produce("b", "f2", lose=kind("Replicate", to=short))
+    stage.roll("f2", lose=kind("Fence", to=short))
+    stage.tick("f1", lose=either(kind("Locate", to=primary), kind("Locate", to=follower)))
+
+
 @arranged(brokers=4)
 def late_orders_of_earlier_moves(stage: Stage) -> None:
     """A copy moves away and back, twice. Then all tails, moves and removals arrive again."""

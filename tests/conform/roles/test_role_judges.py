@@ -309,3 +309,18 @@ def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name
     assert len(shrunk.run.script) < len(failure.run.script)
     assert trials.play_saved(*saved, programs).failure.rule == failure.rule
     assert trials.play_saved(*saved, programs_of(defect.role, tmp_path)).failure is None
+
+
+def test_a_store_fails_whose_short_copy_locates_a_batch_that_it_has(tmp_path):
+    def step(node, event):
+        match event:
+            case Delivery(sender, m.Locate(request, segment)) if segment.id in node.copies:
+                offset = node.copies[segment.id].span.offset_of(request)
+                if offset is not None and offset < segment.seal.end:
+                    return node, (m.Send(sender, m.Stored(request, segment.id, offset)),)
+        return store.step(node, event)
+
+    race = ["short-copy-has-the-batch"]
+
+    assert first_failure(programs_of("store", tmp_path), race) is None
+    assert first_failure(programs_of("store", tmp_path, step), race).rule == "TGT-16"
