@@ -95,8 +95,9 @@ def compare(
             claim_folder(folder, "compare")
         clauses = clause_sentences(pair.old) | clause_sentences(pair.new)
         result = comparison.compare(pair, CompareSelection(**selected))
+        broken = comparison.invariant_clauses(pair, result)
     report = ComparisonReport(
-        pair.old.name, pair.new.name, result, clauses, pair.is_identical, is_verbose
+        pair.old.name, pair.new.name, result, clauses, pair.is_identical, is_verbose, broken
     )
     if form == "json":
         write_json("compare", report.as_json())

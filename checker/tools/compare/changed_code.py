@@ -178,6 +178,14 @@ class CodeProbe:
     position: Position
     event: Event = "ran"
 
+    @property
+    def noun(self) -> str:
+        """What a report calls this code. An expression can be skipped although its line runs."""
+        if self.event != "ran":
+            return "a condition"
+        is_expression = issubclass(getattr(ast, self.position[0]), ast.expr)
+        return "part of the line" if is_expression else "code"
+
 
 class Sources:
     """The files of two versions, and what differs between them."""
@@ -289,9 +297,8 @@ class Sources:
                 lines.setdefault(each.side, each)
         for (_, function), lines in missed.items():
             first = lines[max(lines)]
-            what = "code" if first.event == "ran" else "a condition"
             where = f"{first.path}:{first.position[1]} of the {SIDES[first.side]} version"
-            yield Gap("code", function, f"{what} at {where} never {first.event}")
+            yield Gap("code", function, f"{first.noun} at {where} never {first.event}")
         yield from self.declarations
         for path in self.paths:
             role = role_of(path)

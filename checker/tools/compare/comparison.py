@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, no_such_scope, scope_named
+from malachi_model.checker.report.citations import citations_in_file, python_files
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress
@@ -291,6 +292,21 @@ def clause_sentences(version: SpecVersion) -> dict[str, str]:
     except (OSError, ValueError, LookupError) as error:
         said = f"the chapters of {version.name} cannot be read: {version.error_text(error)}"
         raise CommandError(said) from None
+
+
+def invariant_clauses(pair: Pair, result: Comparison) -> dict[str, str]:
+    """Return the first clause that each broken invariant cites, by the invariant's name."""
+    names = {name for each in result.differences for name in each.broken}
+    if not names:
+        return {}
+    clauses: dict[str, str] = {}
+    for root in dict.fromkeys(pair.sources.roots):
+        for page in (*python_files(root, "spec"), *python_files(root, "checker")):
+            source = page.read_bytes()
+            if any(f"def {name}(".encode(errors="replace") in source for name in names):
+                cited = citations_in_file(page, page.name)
+                clauses |= {at.function: ids[0] for at, ids in cited if at.function in names}
+    return clauses
 
 
 def changed_clause_gaps(pair: Pair) -> Iterator[Gap]:

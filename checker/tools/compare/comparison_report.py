@@ -1,7 +1,7 @@
 """Formats a comparison as terminal text, as Markdown for a pull request, or as JSON."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from itertools import groupby
 from typing import Literal
 
@@ -56,6 +56,8 @@ class ComparisonReport:
     """The sentence of each clause, by clause id."""
     is_identical: bool = False
     is_verbose: bool = False
+    invariant_clauses: Mapping[str, str] = field(default_factory=dict)
+    """The clause of each broken invariant, by the invariant's name."""
 
     def as_json(self) -> dict[str, object]:
         """Return the whole report as a JSON object."""
@@ -97,7 +99,7 @@ class ComparisonReport:
         """Return the first few lines, shortened, and a count of the rest; if verbose, all lines."""
         if self.is_verbose:
             return [*lines]
-        shown = [x if len(x) <= WIDTH else f"{x[:WIDTH]}..." for x in lines[: FEW + 1]]
+        shown = [cut_at_word(each) for each in lines[: FEW + 1]]
         return shown if len(shown) == len(lines) else [*shown[:FEW], f"and {len(lines) - FEW} more"]
 
     def _blocks(self) -> Iterator[Block]:
@@ -106,7 +108,11 @@ class ComparisonReport:
         for line in self._summary_lines():
             yield "line", [line]
         numbered = enumerate(result.differences, 1)
-        for clauses, group in groupby(numbered, lambda each: each[1].cause.clauses):
+        for cited, members in groupby(numbered, lambda each: each[1].cause.clauses):
+            group = list(members)
+            laws = (law for _, each in group for law in each.broken)
+            broken = (self.invariant_clauses[x] for x in laws if x in self.invariant_clauses)
+            clauses = dict.fromkeys((*cited, *broken))
             yield "heading", [", ".join(clauses) or "Without a clause"]
             known = [each for each in clauses if each in self.sentences]
             yield "list", self._abridged([f"{each}: {self.sentences[each]}" for each in known])
@@ -178,9 +184,22 @@ class ComparisonReport:
         yield from (f"     {each}" for each in self._abridged(values))
         for side, ending in zip(results.SIDES, (found.old, found.new), strict=True):
             if ending.breaks:
-                yield f"In the {side} version this run breaks {', '.join(ending.breaks)}."
+                laws = ", ".join(map(self._with_clause, ending.breaks))
+                yield f"In the {side} version this run breaks {laws}."
         for law, scope in found.also_breaks:
-            yield f"Its run in {scope} breaks {law} in the new version."
+            yield f"Its run in {scope} breaks {self._with_clause(law)} in the new version."
         for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
             if names:
                 yield f"Shows in {counted(len(names), noun)}: {', '.join(self._abridged(names))}"
+
+    def _with_clause(self, law: str) -> str:
+        """Return the name of an invariant, followed by its clause if that is known."""
+        return f"{law} [{self.invariant_clauses[law]}]" if law in self.invariant_clauses else law
+
+
+def cut_at_word(line: str) -> str:
+    """Shorten a long line to `WIDTH` characters, after a whole word unless that loses too much."""
+    if len(line) <= WIDTH:
+        return line
+    end = line.rfind(" ", WIDTH // 2, WIDTH + 1)
+    return f"{line[:WIDTH]}..." if end < 0 else f"{line[:end]} ..."

@@ -76,6 +76,11 @@ class VersionDifference:
     also_breaks: tuple[tuple[str, str], ...] = ()
     """Further invariants that the new version breaks, each with the scope that shows it."""
 
+    @property
+    def broken(self) -> tuple[str, ...]:
+        """The invariants that either version breaks."""
+        return (*self.old.breaks, *self.new.breaks, *dict(self.also_breaks))
+
 
 @dataclass(frozen=True, slots=True)
 class ComparedScope:

@@ -248,3 +248,18 @@ def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(
     broken = {*found["new"]["breaks"], *dict(found["also_breaks"])}
     assert found["cause"]["function"] == "record_seal"
     assert broken >= {"a_sealed_length_is_what_closing_answered", "a_queue_grows_at_its_back_alone"}
+
+
+@pytest.mark.slow
+def test_the_report_names_the_clause_of_a_broken_invariant(copy, capsys):
+    rolling = copy / "reference/rolling.py"
+    counter = "Offset(start + final)"
+    rising = f"max({counter}, front.offsets.get(roll.range_id, 0))"
+    rolling.write_text(rolling.read_text("utf-8").replace(counter, rising), "utf-8")
+
+    run(["compare", str(ROOT), str(copy), "--scope=roll-raft:faults=0,refreshes=0+0", *ALONE])
+
+    said = capsys.readouterr().out
+    assert "\nROL-5, ROL-3, ROL-9, ROL-48, ROL-6\n" in said
+    assert "  ROL-6: `record_seal` sets the range's counter" in said
+    assert "a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]" in said

@@ -199,6 +199,16 @@ def test_a_changed_condition_is_covered_once_it_was_true_and_false(tmp_path):
     assert [each.partition("never ")[2] for each in missed] == ["ran", "was false"]
 
 
+def test_a_skipped_operand_is_part_of_a_line_that_ran(tmp_path):
+    with folders(tmp_path, "n > MOST", "n > MOST and by < 5") as pair:
+        (before,) = pair.sources.gaps(pair.sources.ran, pair.new.has_imported)
+        pair.new.module("reference.toy").rule(1, 1)
+        (after,) = pair.sources.gaps(pair.sources.ran, pair.new.has_imported)
+
+    assert before.reason.startswith("code at reference/toy.py:")
+    assert after.reason.startswith("part of the line at reference/toy.py:")
+
+
 def test_the_short_names_of_the_first_release_lead_into_their_own_version(tmp_path):
     with folders(tmp_path, "MOST = 9", "from spec import laws") as pair:
         assert pair.new.module("reference.toy").laws is pair.new.module("spec.laws")
@@ -252,6 +262,16 @@ def difference(kind, text="x"):
 )
 def test_the_direction_follows_from_runs_and_verdicts(kinds, verdicts, direction):
     assert Comparison([*map(difference, kinds)], verdicts).direction == direction
+
+
+@pytest.mark.parametrize("shift", range(7))
+def test_a_long_sentence_is_cut_after_a_word(shift):
+    found = replace(difference("removed"), cause=Origin("rule", clauses=("ROL-5",)))
+    sentences = {"ROL-5": "x" * shift + " sealed" * 50}
+
+    text = ComparisonReport("old", "new", Comparison([found]), sentences).text()
+
+    assert " sealed ...\n" in text
 
 
 def test_text_stays_text_and_the_page_fits_in_a_comment():
