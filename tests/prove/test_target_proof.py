@@ -1,6 +1,7 @@
 """The proof of the target protocol: it holds, it is complete, and it fails where it should."""
 
 import json
+import re
 from dataclasses import dataclass
 from random import Random
 from typing import get_args
@@ -69,6 +70,19 @@ def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_scre
     assert "sends to f1: Fenced(" in shown
     assert any(word.isdigit() and int(word) > LARGE for word in shown.replace(">", " ").split())
     assert shown.count("\n") <= 24
+
+
+@pytest.mark.slow
+def test_a_counterexample_explains_disks_that_its_message_does_not_name(capsys):
+    with edited("store", "if copy.status is not Status.OPEN:", "if False:"):
+        law, *_ = refuted_by(prove_obligation("a store gets Replicate"))
+    command.print_counterexample(law)
+
+    event, truth, *_ = law["refuted"]["before"]
+    named = re.search("<head \\S+ on (.*) from", event)[1]
+    listed = " ".join(re.findall(r"(b-?\d+#-?\d+) is ", truth))
+    assert (f"was opened on {named} but lists other disks" in truth) == (named != listed)
+    assert '"In truth" is' in capsys.readouterr().out
 
 
 def test_there_is_an_obligation_for_each_role_and_each_message_that_it_takes():

@@ -44,6 +44,13 @@ def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
     ]
 
 
+@pytest.mark.parametrize(("key", "ending"), [(None, ""), (b"", ", empty key"), (b"a", ", key a")])
+def test_a_missing_key_and_an_empty_one_read_differently(key, ending):
+    first, *_ = asked(Produce("t", (Record(key, b"1"),))).played
+
+    assert wording.step_text(first).endswith(f"produce 1 record to t{ending}")
+
+
 @pytest.mark.slow
 def test_every_message_and_action_has_one_line_without_python_in_it():
     unseen = {*get_args(Message), *get_args(Action)}

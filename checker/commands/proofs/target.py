@@ -215,6 +215,8 @@ def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
             _print_wrapped(f"  {line}", "      ")
     say("The state before satisfies the invariant, but it may be one that no run reaches.")
     say("b1#7 is disk 7 of broker 1, r0/s2 is a segment, and [3, 5) are the offsets 3 and 4.")
+    say('"In truth" is what no node sees: a segment now, and the copies on its listed disks.')
+    say("A message may be older, and name other disks. Any integer can be a broker's number.")
 
 
 def print_run(law: Any) -> None:  # noqa: ANN401 - JSON

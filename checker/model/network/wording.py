@@ -70,7 +70,8 @@ def _span(span: Span) -> str:
 
 def _keys(records: Sequence[Record]) -> str:
     keys = dict.fromkeys(each.key for each in records if each.key is not None)
-    return "".join(f", key {key.decode(errors='backslashreplace')}" for key in keys)
+    texts = (key.decode(errors="backslashreplace") for key in keys)
+    return "".join(f", key {text}" if text else ", empty key" for text in texts)
 
 
 def _names(names: Iterable[str]) -> str:

@@ -122,6 +122,9 @@ class _Printer:
             said.append(f"is sealed at {self.text(it.seal_end)}, has {self.text(it.moves)} moves")
         if self.value_of(smtlib(it.is_expired)):
             said.append("has expired")
+        first, listed = (" ".join(map(self.text, disks)) for disks in (it.first, it.listed))
+        if first != listed:
+            said.append(f"was opened on {first} but lists other disks now")
         copies = (
             f"{self.text(disk)} is {STATUSES[self.number(copy.status)].value} at"
             f" {self.text(copy.end)} and confirmed {self.text(copy.confirmed)}"
