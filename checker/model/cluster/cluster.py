@@ -618,6 +618,9 @@ def command_lands(cluster: Cluster, command: Command, version: int) -> None:
     is_outdated = cluster.rules.is_outdated and cluster.rules.is_outdated(version, current)
     is_taken = not (is_outdated or error_of(cluster.apply(command)))
     cluster.emit(Landed(command, version, current, is_taken))
+    only_rises = "commit-upward" in cluster.rules.repairs
+    if is_taken and only_rises and isinstance(command, commands.CommitOffset):
+        cluster.report(facts.CommitLanded(tuple(facts.settings_of(command).items())))
     cluster.report_disruption()
     cluster.say(f"a late {command.tag} is {'applied' if is_taken else 'refused'}")
 

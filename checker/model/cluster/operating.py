@@ -188,7 +188,7 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
     cluster.front, reply = rules.commit_offset(
         cluster.front, group, topic, Map(positions), cluster.tell
     )
-    settings = {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()}
+    settings = facts.settings_of(commands.CommitOffset(group, topic, Map(positions)))
     _report_setting(cluster, reply, settings)
     if _is_definite_refusal(reply) and cluster.has_failed:  # its duplicate is a commit of its own
         cluster.report(facts.Set(tuple(settings.items()), is_confirmed=False))

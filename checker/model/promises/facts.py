@@ -8,6 +8,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from malachi_model.spec.commands import CommitOffset
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
     Attributes,
@@ -211,6 +212,13 @@ class Set:
 
     values: tuple[tuple[Setting, Hashable], ...]
     is_confirmed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CommitLanded:
+    """[REP-12] A commit that nobody waits for has taken effect, where positions can only rise."""
+
+    values: tuple[tuple[Setting, Hashable], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -509,6 +517,14 @@ class Checked:
 
 Fact = object
 """One report to the observer: a fact of this module, an answer, or a phrase for the trace."""
+
+
+def settings_of(commit: CommitOffset) -> dict[Setting, Hashable]:
+    """Return the positions of a commit, as the settings that it changes."""
+    return {
+        (commit.topic, f"{commit.group} in r{range_id.seq}"): position
+        for range_id, position in sorted(commit.positions.items())
+    }
 
 
 def size_of(records: tuple[Record, ...]) -> int:

@@ -11,7 +11,7 @@ from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import Wish
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Cursor, PolicyName, TopicName
+from malachi_model.spec.vocabulary import START, Cursor, PolicyName, TopicName
 
 
 def on_still_held(observer: Observation, fact: facts.StillHeld) -> None:
@@ -63,6 +63,21 @@ def on_set(observer: Observation, fact: facts.Set) -> None:
             observer.update(confirmed=observer.history.confirmed.set(key, len(earlier)))
             versions = observer.exposure.versions.set(key, len(earlier))
             observer.expose(observer.name, versions=versions)
+
+
+def on_commit_landed(observer: Observation, fact: facts.CommitLanded) -> None:
+    """[REP-12] Allow a late commit's position after the confirmed one, if it lies ahead of that.
+
+    A commit without an answer may take effect at any later time, and this one undoes nothing.
+    """
+    history = observer.history
+    for key, position in fact.values:
+        confirmed, *later = history.settings.get(key, (None,))[history.confirmed.get(key, 0) :]
+        is_ahead = isinstance(position, Cursor) and (
+            confirmed == START or (isinstance(confirmed, Cursor) and confirmed < position)
+        )
+        if is_ahead and position not in later:
+            on_set(observer, facts.Set(((key, position),), is_confirmed=False))
 
 
 def on_shown(observer: Observation, fact: facts.Shown) -> None:

@@ -355,6 +355,36 @@ def test_the_duplicate_of_a_refused_commit_is_a_commit_without_an_answer():
     assert searched(steps).verdict == "holds"
 
 
+def overtaken_commit(late, confirmed):
+    return (
+        f"1: f2 commits r0 at {late} for g at once, but commit_offset is late",
+        f"2: f1 commits r0 at {confirmed} for g",
+        "1: goes on",
+    )
+
+
+@pytest.mark.parametrize("confirmed", ["start", "0.1"])
+def test_a_late_commit_may_move_a_group_forward_only_where_no_commit_moves_it_back(confirmed):
+    steps = overtaken_commit("0.2", confirmed)
+
+    repaired, documented = searched(steps), searched(steps, frozenset())
+
+    assert (repaired.verdict, repaired.but_for) == ("holds", ())
+    assert documented.but_for == ("late-message",)
+
+
+@pytest.mark.parametrize(("late", "confirmed"), [("start", "0.1"), ("0.1", "0.2")])
+def test_a_late_commit_that_moves_a_group_back_harms_it_whatever_repairs_are_named(late, confirmed):
+    script = Script(messages="apart", steps=overtaken_commit(late, confirmed))
+    rules = Protocol(frozenset(with_dependencies(["fetch-topic"]))).rules
+    in_name_only = replace(rules, repairs=rules.repairs | {"commit-upward"})
+    of_the_repair = ("a_commit_that_would_move_its_group_back_is_refused",)
+
+    player = Player(script, in_name_only, without=of_the_repair).play_script()
+
+    assert player.broken == {"nothing_that_was_confirmed_is_forgotten"}
+
+
 def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens():
     steps = ("1: f1 produces a0 at once", "2: f1 rolls at once, but seal_segment gets no answer")
     steps += ("3: f1 produces c0 at once", "4: b2 stops", "5: b3 stops", "6: f1 refreshes at once")
