@@ -304,7 +304,8 @@ def main() -> None:
     """Collect the tests named on the command line, and answer requests to run them."""
     server = MutantServer(Path.cwd())
     quiet = ["-p", "no:cacheprovider", "-p", "no:xdist", "--tb=native"]
-    sys.exit(pytest.main([*quiet, *sys.argv[1:]], plugins=[server]))
+    without_sweeps = ["-m", "not long"]  # measuring their coverage would take most of a run
+    sys.exit(pytest.main([*quiet, *without_sweeps, *sys.argv[1:]], plugins=[server]))
 
 
 if __name__ == "__main__":
