@@ -206,12 +206,12 @@ REACHES = ("malachi_model.reference", "tests.support.oracles", "malachi_model.ch
 OTHERS = (
     *("search/", "commands/", "observe/", "tools/mutants/", "tools/explorer/", "spec/test_invar"),
     *("model/cases/test_replay_", "model/promises/test_harm", "model/scopes/test_modes"),
-    "prove/test_target_proof",
+    *("prove/test_target_proof", "target/test_target_simulate"),
 )
 """The path prefixes of the checker's own test files, which are not run against mutants.
 
 These tests run searches, and searching the scopes directly catches the same mutants sooner. The
-tests of the target's proof look at the constants in the roles' code, to which the probes add.
+last two also look at the roles' code, for its constants or its hash, and the probes change that.
 """
 CHUNK = 40
 """The number of tests whose coverage is measured in one request."""

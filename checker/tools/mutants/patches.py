@@ -73,8 +73,20 @@ def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
         return
     if not old.__code__.co_freevars:
         old.__code__ = new.__code__
-    old.__defaults__ = new.__defaults__
-    old.__kwdefaults__ = new.__kwdefaults__
+    if old.__defaults__ and new.__defaults__:
+        old.__defaults__ = tuple(map(_default_of, old.__defaults__, new.__defaults__))
+    if (named := old.__kwdefaults__) and new.__kwdefaults__:
+        old.__kwdefaults__ = {
+            name: _default_of(named[name], value) for name, value in new.__kwdefaults__.items()
+        }
+
+
+def _default_of(old: object, new: object) -> object:
+    """Return the mutant's default of a parameter, or the loaded one if they are written alike.
+
+    The mutant's module has classes of its own, whose values equal none of the loaded classes'.
+    """
+    return old if repr(old) == repr(new) else new
 
 
 def _replace_constant(key: str, old: object, new: object) -> None:

@@ -36,6 +36,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
 from malachi_model.checker.tools.mutants.operators import modules_in
 from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant, probe_of
 from malachi_model.reference import hashing, rolling, store, vnodes
+from malachi_model.reference.target import values
 from malachi_model.spec.vocabulary import Offset
 
 ALL = {mutant.name: mutant for mutant in mutants_of(ROOT / "reference")}
@@ -90,6 +91,20 @@ def test_a_planted_change_reaches_everybody_who_imported_it(
 
     assert answer == UNCHANGED | moved
     assert store.Log(Offset(3)).end == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("patience", [2, 5])
+def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> None:
+    page = next(each for each in modules_in(ROOT / "reference") if each.name == "target.values")
+    source = page.source.replace("patience: int = 2", f"patience: int = {patience}")
+
+    def defaults(_: object) -> Answer:
+        install_mutant(page.name, compile(source, str(page.path), "exec"))
+        settings = values.Settings((values.Disk("b1", 0),), replicas=1)
+        return {"patience": settings.patience, "same": settings.default_policy == values.Policy()}
+
+    assert run_in_fork(defaults, {}) == {"patience": patience, "same": True}
 
 
 @pytest.mark.slow
