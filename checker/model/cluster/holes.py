@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
 from malachi_model.checker.model.calls.rules import Copies, Rules
-from malachi_model.checker.model.cluster.state import Callers, Setup, Surroundings
+from malachi_model.checker.model.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.promises.happenings import (
     Applied,
     BatchRefused,
@@ -64,6 +64,10 @@ class Cluster(Protocol):
     @property
     def surroundings(self) -> Surroundings:
         """The environment: the clocks, and the current failures of nodes."""
+
+    @property
+    def disks(self) -> Disks:
+        """The copies of each segment."""
 
     def copies(self, segment_id: SegmentId) -> Copies:
         """Return each broker's copy of a segment."""
