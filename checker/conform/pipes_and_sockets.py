@@ -100,6 +100,10 @@ class Streams:
             except BlockingIOError:
                 self._wait_to_write(deadline)
             except OSError:
+                # Its last line counts, whether it has ended before this write or after it.
+                self._read_chunk()
+                if b"\n" in self._buffer:
+                    return
                 raise self._exit_error() from None
 
     def _wait_to_write(self, deadline: float) -> None:
