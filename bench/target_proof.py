@@ -12,7 +12,6 @@ from collections.abc import Callable
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.network.random_runs import (
-    MESSAGES_EVERY,
     play_seed,
     with_messages_judged,
 )
@@ -85,14 +84,14 @@ def runs() -> bool:
     """Judge the messages of 96 random runs, and compare the time with that of the runs."""
     playing = judging = 0.0
     broken = []
-    for seed in (each for each in range(100) if each % MESSAGES_EVERY):
+    for seed in range(100):
         started = time.process_time()
         run = play_seed(seed)
         between = time.process_time()
         broken += with_messages_judged(run).player.breaches
         playing, judging = playing + between - started, judging + time.process_time() - between
-    added = judging / playing / MESSAGES_EVERY
-    print(f"one run in {MESSAGES_EVERY} adds {added:.1%} to the time; broken: {broken}")
+    added = judging / playing
+    print(f"judging its messages adds {added:.1%} to the time; broken: {broken}")
     return not broken and added <= MOST_ADDED
 
 

@@ -116,9 +116,8 @@ def test_a_failing_random_run_is_reported_like_a_scope(capsys, monkeypatch, tmp_
 
     failed, seed = report["scopes"][-1], report["target_sampled"]["failing_seed"]
     assert (code, failed["name"]) == (Exit.BROKEN, f"target-seed-{seed}")
-    # The first run with an early acknowledgement need not lose the record too.
     law = failed["trace"]["law"]["name"]
-    assert law in {"no_acknowledged_record_is_lost", "each_message_keeps_its_guarantee"}
+    assert law == "no_acknowledged_record_is_lost"
     assert f'law = "{law}"' in (tmp_path / f"target-seed-{seed}.toml").read_text()
 
 

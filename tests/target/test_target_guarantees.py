@@ -1,18 +1,20 @@
 """The guarantees on which the proof relies are true in runs, and false for wrong roles."""
 
+from dataclasses import replace
+
 import pytest
 
+from malachi_model.checker.model.cases.case_types import Breaks, Heading
+from malachi_model.checker.model.cases.target_cases import case_of_run, run_target_case
 from malachi_model.checker.model.network.actions import LoseDisk
 from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.model.network.random_runs import (
-    MESSAGES_EVERY,
     Run,
     play_script,
     play_seed,
     shrink,
     with_messages_judged,
 )
-from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.statements import statement_of
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage
@@ -30,21 +32,34 @@ def test_messages_of_every_kind_keep_their_guarantees_in_random_runs():
 
 
 @pytest.mark.slow
-def test_a_random_run_fails_for_a_false_message_that_harms_nobody_yet():
+def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
     with edited(
         "store", "copy.size, copy.move)\n        for", "copy.size, copy.move + 1)\n        for"
     ):
-        runs = (play_seed(MESSAGES_EVERY * number) for number in range(10))
-        failed = next(run for run in runs if "each_message_keeps_its_guarantee" in run.broken)
-        short = shrink(failed)
-        again = play_script(short.player.network.layout, short.script)
+        stage = Stage()
+        stage.produce("a")
+        stage.coordinate()
+        run = play_script(stage.network.layout, stage.script)
+        short = shrink(with_messages_judged(run))
+        again = run_target_case(case_of_run(short, Heading("false")))
 
+    assert not run.broken
     (breach,) = short.player.breaches
     assert "Inventory" in breach.harm
     assert statement_of(breach.invariant).clause
-    assert len(short.script) < len(failed.script)
-    assert again.broken == short.broken
-    assert [law.name for law in model_of_run("run", short, []).laws] == [breach.invariant]
+    assert again.broken
+    assert again.breaks_as_expected
+
+
+def test_a_case_that_expects_a_retired_invariant_is_judged_by_the_promises():
+    stage = Stage()
+    stage.produce("a")
+    case = case_of_run(play_script(stage.network.layout, stage.script), Heading("old"))
+
+    result = run_target_case(replace(case, breaks=Breaks("an_inventory_is_true", 1)))
+
+    assert result.breaks_as_expected
+    assert "an_inventory_is_true is retired" in str(result.outcome)
 
 
 def test_records_survive_the_loss_of_all_three_first_disks_in_turn():

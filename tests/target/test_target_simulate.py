@@ -10,17 +10,12 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
-from malachi_model.checker.model.network.steps import Step, expect
 from malachi_model.checker.model.sampling.campaign import TargetProtocol
 from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
 from malachi_model.checker.support import edits
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Append, Send, Stored
-from malachi_model.reference.target.store import Lead, Store
-from malachi_model.reference.target.values import Disk
-from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import RangeId, SegmentId
 from tests.support.schemas import validator
 
 SIMULATE = ["simulate", "--protocol", "target"]
@@ -95,17 +90,6 @@ def test_a_failing_run_names_the_edits(capsys, monkeypatch):
 
     assert run(SIMULATE) == Exit.BROKEN
     assert "Edited since the last commit: append (" in capsys.readouterr().out
-
-
-def test_a_wrong_field_is_told_with_the_names_that_the_steps_use():
-    lead = Lead(Map({Disk("b2", 0): 2}))
-    segment = SegmentId(RangeId("t", 0), 1)
-    store = Store(None, Disk("b1", 0), leads=Map({segment: lead}))
-
-    assert expect(Step(store, None, store, ()), leads=Map()) == (
-        "is left with a wrong `leads[t/r0/s1]`:"
-        " it is Lead(held={b2: 2}, waiters=()), and should be nothing"
-    )
 
 
 def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):

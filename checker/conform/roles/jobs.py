@@ -14,7 +14,6 @@ from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
 from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import cause_of, comparison
-from malachi_model.checker.model.network.definitions import retired_heads
 from malachi_model.checker.model.network.nodes import Event, Node
 from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
 from malachi_model.checker.model.network.wording import envelope_text
@@ -24,7 +23,15 @@ from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job, close
 from malachi_model.reference.target.ring import routed, subject_of
-from malachi_model.reference.target.values import Address, Log, RequestId, Ring, Settings, Topic
+from malachi_model.reference.target.values import (
+    Address,
+    Log,
+    RequestId,
+    Ring,
+    Segment,
+    Settings,
+    Topic,
+)
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, SegmentId
@@ -305,6 +312,15 @@ def _with_view(node: Frontend, job: Job, view: Topic, fenced: set[SegmentId]) ->
         for head in retired_heads(view):
             wait = close(job, head)
             yield Outcome(wait.job, wait.to_stores)
+
+
+def retired_heads(view: Topic) -> list[Segment]:
+    """Return the heads of the ranges that are not active."""
+    return [
+        log.head
+        for range_id, log in view.logs.items()
+        if log.head is not None and not view.is_active(range_id)
+    ]
 
 
 def _is_newer(view: Topic, other: Topic) -> bool:

@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, text
@@ -13,9 +14,11 @@ from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS,
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
 from malachi_model.checker.model.network.copy_invariants import excess_losses
+from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import Run, with_messages_judged
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
 from malachi_model.checker.model.network.statements import statement_of
@@ -196,11 +199,16 @@ def play_steps(
 def run_target_case(case: TargetCase) -> CaseResult:
     """Play a case up to its first breach. Raises MalformedError if it cannot be played."""
     script = script_of(case)
-    player = Player(script.layout, roles_of(case))
+    expected = None if case.breaks is None else case.breaks.law
+    is_about_a_guarantee = expected == each_message_keeps_its_guarantee.__name__
+    player = Player(script.layout, roles_of(case), judges_messages=is_about_a_guarantee)
     taken = []
     who = f"the case {case.heading.name}"
     notes = []
-    steps = play_steps(player, script.steps, who, is_counterexample=case.breaks is not None)
+    if expected in RETIRED_INVARIANTS:
+        notes.append(f"{expected} is retired, so only the promises are judged")
+        case = replace(case, breaks=None)
+    steps = play_steps(player, script.steps, who, is_counterexample=expected is not None)
     for step, is_excused in steps:
         if isinstance(step, Serve):
             effect = NOT_DUE if is_excused else "the cluster goes on"
@@ -213,7 +221,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
             taken.append(case_types.StepDone(wording.step_text(played), tuple(effects)))
     broken = tuple(
         case_types.Violated(len(taken), name, statement_of(name).clause, harm)
-        for name, harm in with_messages_judged(Run(player, ())).player.breaches
+        for name, harm in player.breaches
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
     notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))

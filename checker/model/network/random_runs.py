@@ -5,24 +5,19 @@ from dataclasses import dataclass
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
 from malachi_model.checker.model.network.drawing import Drawer
-from malachi_model.checker.model.network.further_steps import to_a_wrong_step
 from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.role_errors import has_wrong_result, playing
+from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.step_judge import breach_in
-from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.values import replace
 
-_CACHE_IGNORES = ("Dice", "has_wrong_result", "playing")  # they draw from the seed, and word errors
+_CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
 
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
-MESSAGES_EVERY = 32
-"""One seed in so many has the messages of its run judged too, which triples its time."""
 
 
 Line = tuple[Action | Serve, Message | None]
@@ -53,49 +48,31 @@ class Run:
 
 
 def play_seed(seed: int, roles: Roles = Roles()) -> Run:
-    """Draw and play the run of a seed, up to its first breach. Harm goes before a wrong step."""
+    """Draw and play the run of a seed, up to its first breach."""
     dice = Dice(seed)
     focus = dice.choice(FOCUSES)
     layout = draw_layout(dice, focus)
     player, who = Player(layout, roles), f"the random run of seed {seed}"
     drawer = Drawer(dice, player, draw_mix(dice, focus, layout), cuts_links=True)
-    try:
-        with playing(player, who):
-            drawer.play()
-    except ModelError as error:
-        # A role often raises only because of an earlier wrong step, which says more.
-        is_endless = not isinstance(error.__cause__, Exception)
-        if is_endless or has_wrong_result(player) or not any(map(breach_in, player.played)):
-            raise
-        return _judged_closely(player, [each.action for each in player.played])
-    run = Run(player, tuple(drawer.script), drawer.was_due)
-    if run.broken:
-        return run
     with playing(player, who):
-        is_suspect = any(map(breach_in, player.played))
-    if not is_suspect and (actions := to_a_wrong_step(player.played, roles, dice)) is not None:
-        return _judged_closely(player, actions)
-    return with_messages_judged(run) if is_suspect or seed % MESSAGES_EVERY == 0 else run
+        drawer.play()
+    return Run(player, tuple(drawer.script), drawer.was_due)
 
 
 def with_messages_judged(run: Run) -> Run:
-    """Return a run up to its first false message or wrong step of a role, or else as it is.
+    """Return a run up to the first message that breaks its guarantee, or else as it is.
 
-    A run that has broken another invariant stays as it is, because that one names the harm.
+    Such a message is no harm: it shows that the proof does not fit these roles. A run that has
+    broken a promise stays as it is.
     """
     if run.broken:
         return run
-    again = _judged_closely(run.player, [each.action for each in run.player.played])
-    return again if again.broken else run
-
-
-def _judged_closely(original: Player, actions: Sequence[Action]) -> Run:
-    """Play actions on a new cluster like another, and judge each message and each step too."""
-    player = Player(original.network.layout, original.network.roles, judges_messages=True)
+    network = run.player.network
+    player = Player(network.layout, network.roles, judges_messages=True)
     with playing(player, "the run whose messages are judged"):
-        for action in actions:
-            player.do(action)
-    return Run(player, tuple(each.action for each in player.played))
+        for played in run.player.played:
+            player.do(played.action)
+    return Run(player, tuple(each.action for each in player.played)) if player.breaches else run
 
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
@@ -112,7 +89,7 @@ def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles =
             else:
                 break
         else:
-            return with_messages_judged(Run(player, tuple(taken), was_due))
+            return Run(player, tuple(taken), was_due)
     if not player.breaches:
         raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
     return Run(player, tuple(taken), was_due)

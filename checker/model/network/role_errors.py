@@ -47,11 +47,6 @@ def playing(player: Player, who: str) -> Iterator[None]:
         raise made from error
 
 
-def has_wrong_result(player: Player) -> bool:
-    """Whether a role has returned something that is no state with messages."""
-    return _first_wrong_result(player) is not None
-
-
 def _first_wrong_result(player: Player) -> tuple[int, RuleError] | None:
     """Play a run again, and return the first step in which a role returns what none may."""
     network = Network(player.network.layout, checked(player.network.roles))

@@ -7,7 +7,6 @@ from typing import NamedTuple
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.step_judge import STEP_INVARIANTS
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
@@ -16,7 +15,6 @@ INVARIANTS: Mapping[str, Callable[..., str | None]] = {
 ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     **INVARIANTS,
     each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
-    **{each.__name__: each for each in STEP_INVARIANTS},
 }
 CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)")
 

@@ -27,6 +27,7 @@ from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
 from malachi_model.checker.model.network.statements import ALL_INVARIANTS as TARGET_INVARIANTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
@@ -384,6 +385,13 @@ def describe_target_invariant(name: str) -> Facts:
     yield "judge it", "malachi-model simulate --protocol target"
 
 
+def describe_retired_invariant(name: str) -> Facts:
+    """Describe an invariant of the target that an earlier release judged."""
+    yield "about", "It restated these clauses. `check` compares steps with the recorded rules."
+    yield from clause_sentences(RETIRED_INVARIANTS[name])
+    yield "check an edit", "malachi-model check --protocol target"
+
+
 TARGET_MESSAGES: Mapping[str, type] = {each.__name__: each for each in get_args(Message)}
 
 
@@ -438,6 +446,7 @@ OTHERS = (
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
     Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),
+    Catalogue("retired invariant", RETIRED_INVARIANTS.keys, describe_retired_invariant),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),

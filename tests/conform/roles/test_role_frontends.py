@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
-from malachi_model.checker.model.network.definitions import retired_heads
+from malachi_model.checker.conform.roles.jobs import retired_heads
 from malachi_model.reference.target import closing, frontend, jobs
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Tick

@@ -22,6 +22,7 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
 from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
 from malachi_model.checker.model.promises.excuses import EXCUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
@@ -83,6 +84,7 @@ IDS = {
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
     "invariant of the target": TARGET_INVARIANTS,
+    "retired invariant": RETIRED_INVARIANTS,
     "message of the target": [each.__name__ for each in get_args(Message)],
     "mode": ["raft", "authoritative", "memory"],
     "protocol generation": get_args(Generation),
