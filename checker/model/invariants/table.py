@@ -347,16 +347,22 @@ def _fence_reply(it: Subject) -> Closing:
     return Closing(it.segment_id, args["start_offset"], latch.end, latch.byte_size)
 
 
+def is_undone(it: Subject) -> bool:
+    """Return whether a refusal makes a documented call drop the views that its replies brought."""
+    event, commands = it.event, effects_of(it.event, "command")
+    if event.call == "record_fence" and commands:  # it hides the refusal of its seal
+        return not isinstance(commands[0].answer[1], replies.Ok | replies.AlreadySealed)
+    return event.call in ALL_OR_NOTHING and isinstance(event.reply, replies.Refusal)
+
+
 def _commands_and_reply(it: Subject) -> Asked:
     """Return a call's commands with their replies, and the call's own reply, as an `Asked`.
 
     The result also lists the commands whose changes to the frontend's view were kept.
     """
     event, commands = it.event, effects_of(it.event, "command")
-    is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, replies.Refusal)
-    if event.call == "record_fence" and commands:  # it hides the refusal of its seal
-        is_undone = not isinstance(commands[0].answer[1], replies.Ok | replies.AlreadySealed)
-    news = [each.asked[1] for each in commands if not is_undone and each.answer[0] != each.asked[0]]
+    kept = () if is_undone(it) else commands
+    news = [each.asked[1] for each in kept if each.answer[0] != each.asked[0]]
     return Asked(commands_in(event), event.reply, tuple(news))
 
 
