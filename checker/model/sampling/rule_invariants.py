@@ -12,6 +12,7 @@ from malachi_model.checker.model.invariants.bindings import Test, all_invariants
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, invariants_of_rules
 from malachi_model.checker.model.invariants.subjects import Subject
+from malachi_model.checker.model.invariants.table import is_undone
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.spec.replies import MetadataUnavailable
 from malachi_model.spec.truth import entry_of
@@ -20,7 +21,6 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
     "fetch-topic": (
         "a_plan_that_fails_changes_nothing",
         "a_refused_reshape_changes_nothing",
-        "the_journal_takes_what_changed_the_view",  # it takes a failed call's view for dropped
     ),
     "no-replay": (
         "a_refresh_with_nothing_to_replay_holds_what_it_read",
@@ -75,6 +75,9 @@ def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
     These repairs change too little of what an invariant says to replace it.
     """
     exempt: dict[str, Test] = {}
+    # `fetch-topic` keeps the view that a refused call would drop, and so journals its command.
+    if "fetch-topic" in repairs:
+        exempt["the_journal_takes_what_changed_the_view"] = is_undone
     # `keep-edge` lists an expired segment as an empty one, and `orphan-sweep` takes an empty one
     # for unlisted. Its copies are then deleted on purpose. With `keep-latch` a fenced copy stays.
     if repairs & {"keep-edge", "orphan-sweep"} and "keep-latch" not in repairs:

@@ -9,7 +9,10 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 from malachi_model.checker.model.sampling.campaign import Protocol
 from malachi_model.checker.model.sampling.rule_invariants import exemptions
-from malachi_model.reference import calling
+from malachi_model.reference import calling, producing, rolling
+from malachi_model.reference.frontend import keep_view
+from malachi_model.spec.commands import SealSegment
+from malachi_model.spec.values import replace
 
 EACH_STEP = [pytest.param(list(PLAN)[: it.number], id=it.name) for it in PLAN.values()]
 REFUSED_SPLIT = "1: f2 produces a0 at once; 2: f1 splits r0 at once"
@@ -70,6 +73,24 @@ def test_keep_edge_does_not_excuse_deleting_the_copy_of_a_listed_record(monkeypa
     monkeypatch.setattr(calling, "expire_segment", lambda *given: (given[2], False))
 
     assert "no_copy_goes_that_the_control_plane_names" in played(EXPIRED_EDGE, ["keep-edge"])[1]
+
+
+def test_fetch_topic_may_journal_a_refused_seal_that_record_fence_hides():
+    player, alarms = played(FENCED_AGAIN, ["fetch-topic"])
+
+    assert isinstance(player.frontend("f2").journal[-1], SealSegment)
+    assert alarms == player.doubted == set()
+
+
+def test_fetch_topic_does_not_excuse_a_reversed_journal(monkeypatch):
+    def newest_first(front, view, command):
+        kept = keep_view(front, view, command)
+        return front if kept is front else replace(kept, journal=(command, *front.journal))
+
+    for module in (producing, rolling):
+        monkeypatch.setattr(module, "keep_view", newest_first)
+
+    assert played(EXPIRED_EDGE, ["fetch-topic"])[1] == {"the_journal_takes_what_changed_the_view"}
 
 
 def test_nothing_is_exempt_with_all_repairs_or_with_none():
