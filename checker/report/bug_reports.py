@@ -158,6 +158,8 @@ def _fix_options(bug: Bug) -> Iterator[str]:
     """Yield the ways to deal with a bug as lettered paragraphs, then the recommendation."""
     if bug.unrepaired:
         yield f"{NO_REPAIR} {bug.unrepaired} The model has no such repair, so we recommend none."
+        if bug.instead:
+            yield f"**A workaround.** {bug.instead}"
         return
     changes = [
         f"`{it.name}`, in {_code_list(it.places)}. {it.title}, which this repair makes more"

@@ -197,7 +197,11 @@ def plan_lines() -> Iterator[str]:
         yield from ("", f"{step.heading} ({REPAIRS[step.name].clause})")
         yield from fact_lines(facts_of_step(step))
     left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
-    yield from ("", AFTERWARDS, f"No step closes these bugs: {left}.")
+    yield from (
+        "",
+        fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
+        f"No step closes these bugs: {left}.",
+    )
 
 
 def facts_of_step(step: PlannedRepair) -> dict[str, str]:
