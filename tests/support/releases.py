@@ -3,12 +3,13 @@
 import gzip
 import json
 import re
+import tarfile
 import tomllib
 from copy import deepcopy
 from pathlib import Path
 
 DATA = Path(__file__).parents[1] / "data" / "released"
-RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d")
+RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 SIZES = ("states", "transitions", "depth")
@@ -18,6 +19,12 @@ GONE = object()
 def released(release, name):
     """Return one file of a release."""
     return json.loads(gzip.decompress((DATA / release / f"{name}.json.gz").read_bytes()))
+
+
+def unpack(archive, folder):
+    """Unpack the files that a release wrote."""
+    with tarfile.open(archive) as opened:
+        opened.extractall(folder, filter="data")
 
 
 def comparable(value):
