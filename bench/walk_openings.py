@@ -17,7 +17,7 @@ from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
 from malachi_model.checker.model.cases.transcripts import RecordingError
-from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.search.simulation import simulate
@@ -30,7 +30,7 @@ def cluster_scenarios(runs: int) -> Iterator[Scenario]:
     scripts = (each for each in naming.scope_entries() if naming.is_fixed_script(each))
     scopes = {name: f"the scope {name}" for name in scripts if ":" not in name}
     for seed in range(runs):
-        script = script_of(Protocol(frozenset()).play(seed))
+        script = script_of(ClusterSampler(frozenset()).play(seed))
         scopes[naming.name_of_run(script, ())] = "a random run of the cluster"
     for name, about in scopes.items():
         model = naming.model_of_scope(name)

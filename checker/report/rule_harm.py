@@ -10,7 +10,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
-from malachi_model.checker.model.sampling.campaign import TRACED, Protocol
+from malachi_model.checker.model.sampling.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.answer_harm import describe_answer, describe_last_answer
@@ -67,7 +67,7 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     rules = rule.space.stepper.rules
     player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
     call_model_function(f"going on with the run in {scope.name}", player.play_script)
-    if not (harm := _broken_promise(player, Protocol(rules.repairs).new_violations(player))):
+    if not (harm := _broken_promise(player, ClusterSampler(rules.repairs).new_violations(player))):
         return ""
     if player.is_audited:
         return f"in an audit after this run, {harm}."
@@ -78,7 +78,7 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
 
 def _harm_in_a_random_run() -> str:
     """Describe the first of some random runs that breaks a promise, with its command; or ""."""
-    protocols = {"": Protocol(frozenset()), " --repaired": Protocol(frozenset(REPAIRS))}
+    protocols = {"": ClusterSampler(frozenset()), " --repaired": ClusterSampler(frozenset(REPAIRS))}
     seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
     for seed, (option, protocol) in product(seeds, protocols.items()):
         player = protocol.play(seed)

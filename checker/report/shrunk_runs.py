@@ -10,7 +10,7 @@ from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.seeding import build_skipping
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
-from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.paths import script_of_trace, transitions_of
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
@@ -45,7 +45,7 @@ def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | N
 def _shrunk_script(scope: Scope, run: Script, law: str) -> Script | None:
     """Return a small run that breaks `law`; None if `run` itself does not."""
     repairs = parse_name(scope.name).repairs
-    rules, protocol = rules_of(name_of_run(run, repairs)), Protocol(repairs)
+    rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs)
     kind = TracedPlayer if law in invariants_of_rules() else Player
     new_player = partial(kind, rules=rules, without=scope.without)
 

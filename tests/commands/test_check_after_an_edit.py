@@ -140,9 +140,10 @@ with Searches() as searches:
 def test_the_random_runs_of_both_protocols_are_cached(copy):
     """A warning on the standard error would say why they are not."""
     program = """
-from checker.commands.core.random_runs import REPAIRED, TARGET, make_samples
+from checker.commands.core.protocols import REPAIRED, TARGET
+from checker.commands.core.random_runs import make_samples
 from checker.model.scopes.parallel_searches import Searches
-samples = [*make_samples(REPAIRED, range(1)), *make_samples(TARGET, range(1))]
+samples = [*make_samples(REPAIRED.sampler(), range(1)), *make_samples(TARGET.sampler(), range(1))]
 with Searches() as searches:
     print(len(list(searches.run_all([], 1, samples))))
 """
@@ -328,11 +329,11 @@ with Searches() as searches:
 @pytest.mark.parametrize("workers", [1, 2])
 def test_random_runs_are_cached_until_a_function_that_they_ran_changes(copy, workers):
     program = f"""
-from checker.commands.core.random_runs import REPAIRED, Sample
+from checker.commands.core.protocols import REPAIRED
 from checker.model.scopes import parallel_searches
 mapping = parallel_searches.map_in_workers
 parallel_searches.map_in_workers = lambda *given: print("played") or mapping(*given)
-samples = [Sample(REPAIRED.repairs, range({workers}0 + at, {workers}4, 2)) for at in (0, 1)]
+samples = [REPAIRED.sampler().sample(range({workers}0 + at, {workers}4, 2), None) for at in (0, 1)]
 with parallel_searches.Searches() as searches:
     print(sum(tally.runs for _, tally in searches.run_all([], {workers}, samples)))
 """

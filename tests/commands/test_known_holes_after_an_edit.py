@@ -113,8 +113,8 @@ def test_a_search_whose_runs_are_not_tried_says_so(copy):
 
 def test_a_random_run_that_a_hole_excuses_wrongly_fails_and_is_shrunk(copy):
     program = (
-        "from malachi_model.checker.commands.core.random_runs import DOCUMENTED;"
-        "samples = (DOCUMENTED.sample(range(seed, seed + 1), None).play() for seed in range(300));"
+        "from malachi_model.checker.model.sampling.campaign import Sample;"
+        "samples = (Sample(frozenset(), range(seed, seed + 1)).play() for seed in range(300));"
         "excused = (each for each in samples if each.failing is None);"
         "print(next(it.failing for it in map(lambda each: each.after_experiments(), excused)"
         " if it.failing is not None))"

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
-from malachi_model.checker.model.sampling.campaign import TargetProtocol
+from malachi_model.checker.model.sampling.campaign import TargetSampler
 from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
 from malachi_model.checker.support import edits
 from malachi_model.checker.support.exits import Exit
@@ -71,7 +71,9 @@ def test_verbose_has_a_row_for_each_race_and_for_service(capsys):
 
 
 def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkeypatch):
-    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+    monkeypatch.setattr(
+        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
+    )
 
     assert run(SIMULATE) == Exit.BROKEN
     said = capsys.readouterr().out
@@ -84,7 +86,9 @@ def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkey
 
 
 def test_a_failing_run_names_the_edits(capsys, monkeypatch):
-    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+    monkeypatch.setattr(
+        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
+    )
     edit = edits.Edit("append", "reference/target/store.py", 3)
     monkeypatch.setattr(edits, "edited_definitions", lambda: [edit])
 
@@ -93,7 +97,9 @@ def test_a_failing_run_names_the_edits(capsys, monkeypatch):
 
 
 def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(acknowledge_at_once)))
+    monkeypatch.setattr(
+        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
+    )
 
     assert run([*SIMULATE, "--out", str(tmp_path)]) == Exit.BROKEN
     (path,) = tmp_path.iterdir()
@@ -137,7 +143,7 @@ def test_a_shrunk_script_plays_again_to_the_same_breach():
     ],
 )
 def test_a_role_that_misbehaves_is_the_users_error(mistake, said, capsys, monkeypatch):
-    monkeypatch.setattr(random_runs, "TARGET", TargetProtocol(on_append(mistake)))
+    monkeypatch.setattr(random_runs, "TARGET_SAMPLER", TargetSampler(on_append(mistake)))
 
     assert run(SIMULATE) == Exit.USAGE
     error = capsys.readouterr().err
@@ -158,7 +164,7 @@ def test_what_does_not_go_together_is_refused(arguments, capsys):
 def test_the_tally_of_a_batch_is_cached(tmp_path, monkeypatch, capsys):
     monkeypatch.delenv(SWITCH)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    (sample,) = random_runs.make_samples(random_runs.TARGET, range(2))
+    (sample,) = random_runs.make_samples(TargetSampler(), range(2))
 
     with Searches() as searches:
         ((_, played),) = searches.run_all([], 1, [sample])

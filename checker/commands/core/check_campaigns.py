@@ -3,75 +3,51 @@
 `random_runs` is slow to import, so only a check that has a campaign imports it.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
-from malachi_model.checker.search.report import Report
+from malachi_model.checker.commands.core.protocols import DOCUMENTED, Protocol
+from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.shards import Shard
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.random_runs import Playing, Sampled, TargetSampled
-    from malachi_model.checker.model.sampling.campaign import (
-        Protocol,
-        Sample,
-        Tally,
-        TargetProtocol,
-    )
-
-RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
-"""How many random runs of the repaired protocol a check of each level plays, and as many of the
-documented one. The default is about the fewest that take all branches of the repairs."""
-TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
-"""The same for the target protocol."""
+    from malachi_model.checker.commands.core.random_runs import Playing, Sampled, ShrunkRun
+    from malachi_model.checker.model.sampling.campaign import Sample, Tally
 
 
 @dataclass(slots=True)
 class Campaign:
     """The random runs of one protocol. They end as soon as an invariant is broken."""
 
-    protocol: "Protocol | TargetProtocol"
+    protocol: Protocol
     seeds: range
-    json_field: str
-    """The field of the JSON report that holds the result."""
-    suffix: str = ""
-    """The words after a number of seeds that name the protocol, such as ` of the target`."""
-    is_target: bool = False
     tallies: "dict[int, Tally]" = field(default_factory=dict)
     """The results of the samples that have ended, by their indices."""
-    sampled: "Sampled | TargetSampled | None" = None
+    sampled: "Sampled | None" = None
     """The result of all runs, once it is known."""
-    failed_run: tuple[Scope, Report] | None = None
+    failed_run: "ShrunkRun | None" = None
     """The scope that consists of the shrunk failing run, and its report."""
 
     def samples(self) -> "list[Sample]":
         """Return the runs in batches."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-        return random_runs.make_samples(self.protocol, self.seeds)
+        return random_runs.make_samples(self.protocol.sampler(), self.seeds)
 
     def owns(self, sample: "Sample") -> bool:
         """Return whether a batch of runs is one of this campaign's protocol."""
-        return sample == self.protocol.sample(sample.seeds, sample.deadline)
+        return sample.sampler == self.protocol.sampler()
 
     def judge(self, tally: "Tally", folder: Path | None, *, shrinks: bool) -> None:
-        """Store the result of all runs. With `shrinks`, shrink any failure and confirm it."""
-        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.model.sampling.campaign import TargetProtocol  # noqa: PLC0415 - as above
-
-        is_complete = tally.runs == len(self.seeds)
-        if isinstance(self.protocol, TargetProtocol):
-            self.sampled = random_runs.TargetSampled(self.protocol, tally, is_complete)
-            self.failed_run = self.sampled.failure_as_scope() if shrinks else None
-            return
-        sampled = random_runs.Sampled(self.protocol, tally, is_complete)
-        if shrinks and (failure := sampled.shrink_failure()) is not None:
-            self.failed_run = failure, sampled.confirm(failure, folder)
+        """Store the result of all runs. With `shrinks`, shrink any failure and save it."""
+        sampled = self.protocol.sampled(tally, is_complete=tally.runs == len(self.seeds))
+        self.failed_run = sampled.shrink_failure() if shrinks else None
+        if self.failed_run is not None and folder is not None:
+            sampled.save(self.failed_run, folder)
         self.sampled = sampled
 
 
@@ -84,19 +60,19 @@ class Campaigns:
     """The folder to which a failing run is written, if any."""
 
     @property
-    def failed_run(self) -> tuple[Scope, Report] | None:
+    def failed_run(self) -> "ShrunkRun | None":
         """The scope that consists of the shrunk failing run, and its report."""
         return next((each.failed_run for each in self.campaigns if each.failed_run), None)
 
     @property
-    def results(self) -> "list[Sampled | TargetSampled]":
+    def results(self) -> "list[Sampled]":
         """The results of the campaigns that have ended."""
         return [each.sampled for each in self.campaigns if each.sampled]
 
     @property
-    def has_first_target_run(self) -> bool:
-        """Whether the target's seed 0 is played here, and not by another shard."""
-        return any(each.is_target and 0 in each.seeds for each in self.campaigns)
+    def begun_here(self) -> list[Protocol]:
+        """The protocols whose seed 0 is played here, and not by another shard."""
+        return [each.protocol for each in self.campaigns if 0 in each.seeds]
 
     @property
     def has_passed_documented_runs(self) -> bool:
@@ -104,7 +80,7 @@ class Campaigns:
         return any(
             each.sampled.is_complete and each.sampled.tally.failing is None
             for each in self.campaigns
-            if each.json_field == "documented_sampled" and each.sampled and each.seeds.step == 1
+            if each.protocol == DOCUMENTED and each.sampled and each.seeds.step == 1
         )
 
     def keep_share(self, shard: Shard) -> None:
@@ -152,7 +128,7 @@ class Campaigns:
     def unplayed(self) -> list[str]:
         """Return a phrase such as `20 seeds` for each campaign that ended early without failing."""
         return [
-            f"{len(each.seeds) - sampled.tally.runs} seeds{each.suffix}"
+            f"{len(each.seeds) - sampled.tally.runs} seeds{each.protocol.seeds_suffix}"
             for each in self.campaigns
             if (sampled := each.sampled)
             and not sampled.is_complete
@@ -165,49 +141,20 @@ class Campaigns:
         return [line for each in played for line in each.lines()]
 
     def race_lines(self) -> Iterator[str]:
-        """Yield the table of the races that the target's runs reached, if it has a result."""
+        """Yield the table of the races that the runs reached, where they count them."""
         for each in self.results:
-            from malachi_model.checker.commands.core.random_runs import TargetSampled  # noqa: PLC0415 - slow to import
-
-            if isinstance(each, TargetSampled):
-                yield from each.race_lines()
+            yield from each.race_lines()
 
     def as_json(self) -> dict[str, object]:
         """Return the JSON field of each campaign that has a result."""
         return {
-            each.json_field: each.sampled.as_json()["sampled"]
+            each.protocol.json_field: each.sampled.as_json()
             for each in self.campaigns
             if each.sampled
         }
 
 
-def seeds_for(level: Level, repairs: Collection[str]) -> range:
-    """Return the seeds of a check's random runs; none if only some repairs are asked for."""
-    return range(0 if 0 < len(repairs) < len(REPAIRS) else RUNS[level])
-
-
-def campaigns_for(
-    level: Level,
-    repairs: Collection[str],
-    folder: Path | None,
-    *,
-    is_target: bool,
-    is_documented: bool = False,
-) -> Campaigns:
-    """Return the campaigns of a check; `repairs` or one of the flags chooses one protocol."""
-    from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
-
-    is_whole = not (repairs or is_target or is_documented)
-    campaigns = []
-    if is_whole or repairs:
-        campaigns.append(Campaign(random_runs.REPAIRED, seeds_for(level, repairs), "sampled"))
-    if is_whole or is_documented:
-        seeds = range(RUNS[level])
-        suffix = " of the documented protocol"
-        campaigns.append(Campaign(random_runs.DOCUMENTED, seeds, "documented_sampled", suffix))
-    if is_whole or is_target:
-        seeds = range(TARGET_RUNS[level])
-        campaigns.append(
-            Campaign(random_runs.TARGET, seeds, "target_sampled", " of the target", is_target=True)
-        )
+def campaigns_for(level: Level, protocols: Sequence[Protocol], folder: Path | None) -> Campaigns:
+    """Return the campaigns of a check of these protocols."""
+    campaigns = [Campaign(each, each.seeds(level)) for each in protocols]
     return Campaigns([each for each in campaigns if each.seeds], folder)

@@ -9,13 +9,14 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.commands.core import check_report, check_summary, check_text
-from malachi_model.checker.commands.core.check_campaigns import (  # noqa: F401 - released names
-    RUNS,
-    TARGET_RUNS,
-    seeds_for,
-)
 from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_state import CheckState
+from malachi_model.checker.commands.core.protocols import (
+    RUNS,  # noqa: F401 - a released name
+    TARGET_RUNS,  # noqa: F401 - a released name
+    Protocol,
+    protocol_of,
+)
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import may_harm_more, record_counts
@@ -31,7 +32,6 @@ from malachi_model.checker.model.scopes.scopes import (
 )
 from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
@@ -55,7 +55,6 @@ if TYPE_CHECKING:
 
 SCOPES = ALL_SCOPES
 """The scopes from which a check takes those of its level."""
-TARGET_SOURCES = ("reference/target/", "checker/model/network/")
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
 
@@ -97,24 +96,6 @@ def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
     if scope is None:
         raise CommandError(no_such_scope(name))
     return [scope]
-
-
-def of_protocol(
-    scopes: Sequence[Scope], *, is_target: bool, is_repaired: bool, are_named: bool
-) -> tuple[Scope, ...]:
-    """Return the scopes that fit the chosen protocol. Raises CommandError for another's name."""
-    kept = []
-    for scope in scopes:
-        has_repairs = bool(naming.parse_name(scope.name).repairs)
-        if scope.is_target == is_target and (is_repaired or not has_repairs):
-            kept.append(scope)
-        elif are_named:
-            own = "target" if scope.is_target else "repaired" if has_repairs else "documented"
-            raise CommandError(
-                f"{scope.name} is a scope of the {own} protocol: leave out the option that"
-                " chooses another"
-            )
-    return tuple(kept)
 
 
 def with_repairs(
@@ -234,10 +215,8 @@ class CheckRun(CheckState):
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
             if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
                 self.search_records(records)
-            # Of several shards, the one with the first random run of the target plays its defects.
-            is_due = self.campaigns.has_first_target_run and not self.is_recording
-            if is_due and is_done and not (self.is_broken or REQUEST.is_made):
-                self.play_target_defects()
+            if is_done and not (self.is_recording or self.is_broken or REQUEST.is_made):
+                self.play_defects()
             self.require_evidence(scopes)
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
@@ -249,12 +228,13 @@ class CheckRun(CheckState):
         invariant is broken.
         """
         scopes = sorted(scopes, key=recorded_states)
-        if self.is_fail_fast and _is_target_edited():
-            for is_target in (True, False):
+        if self.is_fail_fast and (edited := self.edited_protocols()):
+            samplers = [each.sampler() for each in edited]
+            for is_edited in (True, False):
                 if not self.is_broken:
                     self.collect_results(
-                        [each for each in scopes if each.is_target == is_target],
-                        [each for each in samples if bool(each.target) == is_target],
+                        [each for each in scopes if (protocol_of(each) in edited) == is_edited],
+                        [each for each in samples if (each.sampler in samplers) == is_edited],
                     )
         else:
             self.collect_results(scopes, samples)
@@ -266,6 +246,15 @@ class CheckRun(CheckState):
             heading = f"far larger than recorded, and {fate}: "
             complain(check_report.names_line(heading, [each.name for each in grown]))
             self.collect_results([] if self.is_broken else grown, [])
+
+    def edited_protocols(self) -> list[Protocol]:
+        """Return the protocols whose own sources are edited."""
+        paths = [edit.path for edit in edited_definitions()]
+        return [
+            protocol
+            for protocol in self.protocols
+            if any(path.startswith(protocol.own_sources) for path in paths)
+        ]
 
     def collect_results(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
         """Run the searches and random runs, store their results, and show the first violation.
@@ -308,12 +297,13 @@ class CheckRun(CheckState):
         self.expected = split_results(records, dict(self.run_searches([], records)))
         self.exits.extend(self.expected.exits)
 
-    def play_target_defects(self) -> None:
-        """Play the defects of the target protocol, and store their results in `target_defects`."""
-        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.report.target_defects import play_defect  # noqa: PLC0415 - slow to import
+    def play_defects(self) -> None:
+        """Play the defects that have an arranged run, and store their results in `target_defects`.
 
-        self.target_defects = [play_defect(each) for each in TARGET_DEFECTS]
+        Of several shards, the one with the first random run of a protocol plays its defects.
+        """
+        protocols = self.campaigns.begun_here
+        self.target_defects = [result for each in protocols for result in each.play_defects()]
         self.exits.extend(Exit.BROKEN for each in self.target_defects if each.problem)
 
     def finish_random_runs(self, playing: "Playing | None") -> None:
@@ -323,8 +313,6 @@ class CheckRun(CheckState):
             self.exits.append(Exit.BROKEN)
             self.reports.append(failed)
             self.seen[failed[0].name] = check_report.ExtraAnalyses()
-            if failed[0].is_target:
-                self.save_counterexamples(*failed)
         elif not all(each.is_complete for each in self.campaigns.results):
             self.exits.append(Exit.UNFINISHED)
 
@@ -474,18 +462,10 @@ class CheckRun(CheckState):
         """Write the counterexamples of one scope to the output folder, if there is one."""
         if self.folder is None or report.trace is None:
             return
-        from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.model.network.scope_runs import run_of  # noqa: PLC0415 - as above
-        from malachi_model.checker.report.target_runs import save_run  # noqa: PLC0415 - as above
-
         traces = self.seen[scope.name].traces or (report.trace,)
         for place, trace in enumerate(traces, 1):
             name = scope.name if len(traces) == 1 else f"{scope.name}-{place}"
-            if scope.is_target:
-                save_run(self.folder, run_of(scope.build(), trace), name, scope.sentence)
-                continue
-            named = (name, scope.sentence, Setup(scope.name))
-            save_trace(self.folder, SavedTrace(*named, scope.build(), scope, trace))
+            protocol_of(scope).save_counterexample(self.folder, name, scope, trace)
 
     def find_or_search(self, scope: Scope, show: Show | None) -> Report:
         """Return a scope's report: an earlier or cached one, or else that of a new search."""
@@ -622,10 +602,6 @@ class SymbolicRun(CheckRun):
         states = counted(sum(report.states for _, report in self.reports), "symbolic state")
         totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
         yield f"{self.verdict}: {', '.join(totals)}"
-
-
-def _is_target_edited() -> bool:
-    return any(each.path.startswith(TARGET_SOURCES) for each in edited_definitions())
 
 
 def progress_callback(show: Show | None, name: str) -> ProgressFun | None:

@@ -9,6 +9,7 @@ from malachi_model.checker.commands.core import check_report
 from malachi_model.checker.commands.core.check_campaigns import (
     Campaigns,
 )
+from malachi_model.checker.commands.core.protocols import PROTOCOLS, Protocol
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.scopes.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -41,6 +42,8 @@ class CheckState:
     max_seconds: float | None
     folder: Path | None = None
     """The folder to which counterexamples are written, if any."""
+    protocols: Sequence[Protocol] = PROTOCOLS
+    """The protocols that are checked."""
     is_audited: bool = False
     most_traces: int = 1
     """The maximum number of shortest counterexamples to show."""
@@ -151,6 +154,4 @@ class CheckState:
         """Return the defects and findings whose recorded results this run must confirm."""
         if not self.has_records:
             return []
-        from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
-
-        return expected_records()
+        return [search for each in self.protocols for search in each.expected_searches()]

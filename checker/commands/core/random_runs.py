@@ -2,19 +2,29 @@
 
 import json
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import count, takewhile
 from pathlib import Path
+from typing import ClassVar, NamedTuple
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.commands.core.check_report import edit_lines, failure_lines
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.scope_runs import format_state, model_of_run
-from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally, TargetProtocol
+from malachi_model.checker.model.network.scope_runs import format_state, model_of_run, run_of
+from malachi_model.checker.model.sampling.campaign import (
+    ClusterSampler,
+    Sample,
+    Sampler,
+    Tally,
+    TargetSampler,
+)
 from malachi_model.checker.model.scopes.naming import (
+    RUN,
     changed_settings,
     name_of_run,
     settings_named,
@@ -22,10 +32,16 @@ from malachi_model.checker.model.scopes.naming import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
-from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
-from malachi_model.checker.report.target_runs import save_run, script_lines
+from malachi_model.checker.report import target_runs
+from malachi_model.checker.report.counterexamples import (
+    SavedTrace,
+    displayed_trace,
+    save_trace,
+    trace_json,
+)
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.report import Report
+from malachi_model.checker.search.report import Report, Trace
+from malachi_model.checker.support import edits
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.output import progress_line, write_file
 from malachi_model.checker.support.processes import map_in_workers
@@ -33,19 +49,15 @@ from malachi_model.checker.support.wording import counted
 
 Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 """Plays samples, and yields the index and the tally of each as it ends."""
-DOCUMENTED = Protocol(frozenset())
-REPAIRED = Protocol(frozenset(REPAIRS))
-TARGET = TargetProtocol()
+TARGET_SAMPLER = TargetSampler()
 SAMPLE = 50
 """How many seeds are handed to a core at once. Its fork costs as much as three runs."""
 
 
-def make_samples(
-    protocol: Protocol | TargetProtocol, seeds: range, deadline: float | None = None
-) -> list[Sample]:
+def make_samples(sampler: Sampler, seeds: range, deadline: float | None = None) -> list[Sample]:
     """Divide seeds into samples: the batches of random runs that a core plays at a time."""
     parts = (seeds[at : at + SAMPLE] for at in range(0, len(seeds), SAMPLE))
-    return [protocol.sample(each, deadline) for each in parts]
+    return [sampler.sample(each, deadline) for each in parts]
 
 
 def local_player(workers: int) -> Playing:
@@ -92,62 +104,124 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
     return sum_tallies(ended)
 
 
-@dataclass(frozen=True, slots=True)
-class Sampled:
-    """The result of the random runs of one command."""
+class ShrunkRun(NamedTuple):
+    """A failing run as a scope that has only this run, and the search that confirms it."""
 
-    protocol: Protocol
+    scope: Scope
+    report: Report
+
+    @property
+    def trace(self) -> Trace:
+        """The counterexample."""
+        assert self.report.trace is not None, "the search has confirmed it"
+        return self.report.trace
+
+
+@dataclass(frozen=True)
+class Sampled(ABC):
+    """The result of one command's random runs of one protocol."""
+
+    unit: ClassVar[str]
+    """What `Tally.acts` counts."""
+    adjective: str
+    options: str
+    """Both as in `Protocol`."""
     tally: Tally
     is_complete: bool
     """Whether all runs that were asked for have ended."""
+    repairs: tuple[str, ...] = ()
 
     @property
-    def options(self) -> str:
-        """The command-line options that select these repairs, such as ` --repaired`."""
-        repairs = [each for each in REPAIRS if each in self.protocol.repairs]
-        if len(repairs) == len(REPAIRS):
-            return " --repaired"
-        return f" --repairs {','.join(repairs)}" if repairs else ""
+    def again(self) -> str:
+        """The command that plays the failing run again."""
+        return f"malachi-model simulate{self.options} --seed {self.tally.failing} --walks 1"
 
-    def shrink_failure(self) -> Scope | None:
-        """Shrink the failing run, and return it as a scope of one run; None if none failed."""
-        if (seed := self.tally.failing) is None:
+    @property
+    def sentence(self) -> str:
+        """What the scope of the failing run is."""
+        return f"the random run of seed {self.tally.failing}, shrunk"
+
+    def shrink_failure(self) -> ShrunkRun | None:
+        """Shrink the failing run, and confirm it with a search; None if none failed."""
+        if self.tally.failing is None:
             return None
-        run = self.protocol.shrink_run(seed)
+        scope = self._shrunk_scope(self.tally.failing)
+        report = search(scope.build())
+        if report.trace is None:
+            raise InternalError(f"no search confirms {scope.sentence}: {scope.command}")
+        return ShrunkRun(scope, report)
+
+    def lines(self) -> Iterator[str]:
+        """Yield how many random runs were played, and whether one broke an invariant."""
+        tally = self.tally
+        runs = f"{counted(tally.runs, 'random run')} of the {self.adjective} protocol"
+        if tally.failing is not None:
+            yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
+            yield f"Play it again: {self.again}"
+        elif not self.is_complete:
+            yield f"Sampled: {runs}, and not all that were asked for."
+        else:
+            holes = f" outside {counted(len(tally.holes), 'known hole')}" if tally.holes else ""
+            yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
+
+    def as_json(self) -> dict[str, object]:
+        """Return the result as the value of the field `sampled` in a JSON report."""
+        return {
+            "repairs": list(self.repairs),
+            "runs": self.tally.runs,
+            "acts": self.tally.acts,
+            "is_complete": self.is_complete,
+            "holes": dict(sorted(self.tally.holes.items())),
+            "failing_seed": self.tally.failing,
+        }
+
+    def race_lines(self) -> Iterator[str]:
+        """Yield a table of the races that the runs reached, if they count them."""
+        yield from ()
+
+    @abstractmethod
+    def _shrunk_scope(self, seed: int) -> Scope:
+        """Return the scope that consists of a shrunk form of a seed's failing run."""
+
+    @abstractmethod
+    def save(self, failure: ShrunkRun, folder: Path) -> str:
+        """Write the failing run to a folder, and return a line that names the files."""
+
+    @abstractmethod
+    def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
+        """Yield the failing run as `simulate` shows it."""
+
+    @abstractmethod
+    def walk_json(self, failure: ShrunkRun | None) -> dict[str, object]:
+        """Return the fields `scope`, `unfired_rules` and any `trace` of `simulate`'s report."""
+
+
+class ClusterSampled(Sampled):
+    """The result of random runs of the documented protocol, with any repairs."""
+
+    unit = "act"
+
+    def _shrunk_scope(self, seed: int) -> Scope:
+        run = ClusterSampler(frozenset(self.repairs)).shrink_run(seed)
         # A search judges more invariants than most random runs do, so it can fail before the end.
         if (trace := search(self._scope_of(run).build()).trace) is not None:
             run = replace(run, steps=run.steps[: len(trace.moves)] or run.steps)
         return self._scope_of(run)
 
     def _scope_of(self, run: Script) -> Scope:
-        """Return the scope that consists of a shrunk form of the failing run."""
-        name = name_of_run(run, self.protocol.repairs)
-        scope = scope_with(name, f"the random run of seed {self.tally.failing}, shrunk")
+        scope = scope_with(name_of_run(run, frozenset(self.repairs)), self.sentence)
         assert scope is not None, "the name of a run can be read"
         return scope
 
-    def lines(self) -> Iterator[str]:
-        """Yield how many random runs were played, and whether one broke an invariant."""
-        kind = {"": "documented", " --repaired": "repaired"}.get(self.options, "partly repaired")
-        return _verdict_lines(self, kind)
+    def save(self, failure: ShrunkRun, folder: Path) -> str:
+        """Write the failing run as a case and as a scope."""
+        from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
 
-    def as_json(self) -> dict[str, object]:
-        """Return the result of the random runs as the field `sampled` of a JSON report."""
-        repairs = [each for each in REPAIRS if each in self.protocol.repairs]
-        return {"sampled": {"repairs": repairs} | _tally_json(self)}
-
-    def confirm(self, failure: Scope, folder: Path | None) -> Report:
-        """Search the failing run to confirm it, save it to any `folder`, and return the report."""
-        report = search(model := failure.build())
-        if report.trace is None:
-            raise InternalError(f"no search confirms {failure.sentence}: {failure.command}")
-        if folder is not None:
-            from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
-
-            named = f"seed-{self.tally.failing}", failure.sentence, Setup(failure.name)
-            save_trace(folder, SavedTrace(*named, model, failure, report.trace))
-            self._save_script(folder, failure)
-        return report
+        scope, stem = failure.scope, folder / f"seed-{self.tally.failing}"
+        named = stem.name, scope.sentence, Setup(scope.name)
+        save_trace(folder, SavedTrace(*named, scope.build(), scope, failure.trace))
+        self._save_script(folder, scope)
+        return f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt"
 
     def _save_script(self, folder: Path, failure: Scope) -> None:
         """Write the failing run as entries that can be appended to `scopes.toml`."""
@@ -157,7 +231,7 @@ class Sampled:
         lines = [f"[{name}.world.script]"]
         for key, value in changed_settings(world.script).items():
             lines.append(f"{key} = {json.dumps(value, indent=4 if key == 'steps' else None)}")
-        scope = with_repairs(name, self.protocol.repairs) if self.protocol.repairs else name
+        scope = with_repairs(name, self.repairs) if self.repairs else name
         lines += [
             "",
             f"[{json.dumps(scope)}]",
@@ -168,51 +242,56 @@ class Sampled:
             folder / f"seed-{self.tally.failing}.scope.txt", "\n".join(lines) + "\n", parents=True
         )
 
+    def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
+        """Yield the failing run as `check` shows it."""
+        return failure_lines([failure], is_named=True)
 
-@dataclass(frozen=True, slots=True)
-class TargetSampled:
-    """The result of one command's random runs of the target protocol."""
+    def walk_json(self, failure: ShrunkRun | None) -> dict[str, object]:
+        """Return the acts that never ran, and any failing run with the name that replays it."""
+        unfired = [
+            name for name, act in ACTS.items() if act.kind and name not in self.tally.reached
+        ]
+        if failure is None:
+            return {"scope": RUN, "unfired_rules": unfired}
+        trace = trace_json(displayed_trace(failure.scope, failure.trace))
+        return {"scope": failure.scope.name, "unfired_rules": unfired, "trace": trace}
 
-    protocol: TargetProtocol
-    tally: Tally
-    is_complete: bool
-    """Whether all runs that were asked for have ended."""
-    options: str = " --protocol target"
 
-    def shrink_failure(self) -> Run | None:
-        """Return the failing run, shrunk; None if none failed. `target_runs` shows it."""
-        if (seed := self.tally.failing) is None:
-            return None
-        run = self.protocol.shrink_run(seed)
+class TargetSampled(Sampled):
+    """The result of random runs of the target protocol."""
+
+    unit = "request"
+
+    def _shrunk_scope(self, seed: int) -> Scope:
+        run = TARGET_SAMPLER.shrink_run(seed)
         if not run.broken:
             raise InternalError(f"the random run of seed {seed} fails, but not a second time")
-        return run
-
-    def save(self, failure: Run, folder: Path) -> Path:
-        """Write the shrunk failing run to a folder as a case, and return the file."""
-        seed = self.tally.failing
-        about = f"the random run of seed {seed}, shrunk"
-        return save_run(folder, failure, f"target-seed-{seed}", about)
-
-    def failure_as_scope(self) -> tuple[Scope, Report] | None:
-        """Return the shrunk failing run as a scope with one run, and its report; or None."""
-        if (run := self.shrink_failure()) is None:
-            return None
-        seed = self.tally.failing
-        model = model_of_run(f"target-seed-{seed}", run, script_lines(run))
-        scope = Scope(
+        model = model_of_run(f"target-seed-{seed}", run, target_runs.script_lines(run))
+        return Scope(
             model.name,
-            f"the random run of seed {seed}, shrunk",
+            self.sentence,
             lambda: model,
             show=format_state,
             is_target=True,
-            again=f"malachi-model simulate{self.options} --seed {seed} --walks 1",
+            again=self.again,
         )
-        return scope, search(model)
 
-    def lines(self) -> Iterator[str]:
-        """Yield how many random runs were played, and whether one broke an invariant."""
-        return _verdict_lines(self, "target")
+    def save(self, failure: ShrunkRun, folder: Path) -> str:
+        """Write the failing run as a case."""
+        path = target_runs.save_run(folder, _run_in(failure), failure.scope.name, self.sentence)
+        return f"Saved as a case in {path}"
+
+    def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
+        """Yield the cluster, the failing run and its harm, and then the edits."""
+        yield from target_runs.counterexample_lines(_run_in(failure))
+        yield from edit_lines(edits.edited_definitions())
+
+    def walk_json(self, failure: ShrunkRun | None) -> dict[str, object]:
+        """Return any failing run, with the kind of each of its actions."""
+        content: dict[str, object] = {"scope": "target", "unfired_rules": []}
+        if failure is not None:
+            content["trace"] = target_runs.counterexample_json(_run_in(failure))
+        return content
 
     def race_lines(self) -> Iterator[str]:
         """Yield a table of how many runs reached each race, and in how many service was due."""
@@ -225,32 +304,14 @@ class TargetSampled:
             yield f"{name:<{width}} {runs:>9,} {runs / max(tally.runs, 1):>6.1%}  {said}"
 
     def as_json(self) -> dict[str, object]:
-        """Return the result of the random runs as the field `sampled` of a JSON report."""
-        content = {"protocol": "target", "repairs": []} | _tally_json(self)
-        races = {name: self.tally.races[name] for name in RACES}
-        return {"sampled": content | {"races": races, "service_due": self.tally.served}}
+        """Return the result with the races, and in how many runs service was due."""
+        return {
+            "protocol": "target",
+            **super().as_json(),
+            "races": {name: self.tally.races[name] for name in RACES},
+            "service_due": self.tally.served,
+        }
 
 
-def _verdict_lines(sampled: Sampled | TargetSampled, kind: str) -> Iterator[str]:
-    tally = sampled.tally
-    runs = f"{counted(tally.runs, 'random run')} of the {kind} protocol"
-    if tally.failing is not None:
-        yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
-        again = f"malachi-model simulate{sampled.options} --seed {tally.failing} --walks 1"
-        yield f"Play it again: {again}"
-    elif not sampled.is_complete:
-        yield f"Sampled: {runs}, and not all that were asked for."
-    else:
-        holes = f" outside {counted(len(tally.holes), 'known hole')}" if tally.holes else ""
-        yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
-
-
-def _tally_json(sampled: Sampled | TargetSampled) -> dict[str, object]:
-    tally = sampled.tally
-    return {
-        "runs": tally.runs,
-        "acts": tally.acts,
-        "is_complete": sampled.is_complete,
-        "holes": dict(sorted(tally.holes.items())),
-        "failing_seed": tally.failing,
-    }
+def _run_in(failure: ShrunkRun) -> Run:
+    return run_of(failure.scope.build(), failure.trace)

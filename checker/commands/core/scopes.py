@@ -2,8 +2,8 @@
 
 import click
 
+from malachi_model.checker.commands.core.protocols import protocol_of
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.model.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
@@ -27,7 +27,7 @@ MARKS: dict[Level | None, str] = {
 @format_option
 def scopes(protocol: str | None, form: Format) -> None:
     """List the scopes that `check` can search: their sizes, and what each is for."""
-    listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope)}]
+    listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope).name}]
     if form == "json":
         write_json("scopes", {"scopes": [scope_json(scope) for scope in listed]})
         return
@@ -47,22 +47,9 @@ def scopes(protocol: str | None, form: Format) -> None:
             say(f"mode {mode_in_words(mode)}")
 
 
-def protocol_of(scope: Scope) -> str:
-    """Return the protocol that a scope searches. With any repair, that is the repaired one."""
-    if scope.is_target:
-        return "target"
-    return "repaired" if parse_name(scope.name).repairs else "documented"
-
-
 def symmetries_of(scope: Scope) -> list[str]:
-    """Return the names of a scope's symmetries.
-
-    Scopes of the target, and those that are composed of behaviours, have none. Their models are
-    slow to build, so they are not built here.
-    """
-    if scope.is_target or settings_named(scope.name):
-        return []
-    return [each.name for each in scope.build().symmetries]
+    """Return the names of a scope's symmetries."""
+    return protocol_of(scope).symmetries_of(scope)
 
 
 def supports_symbolic(scope: Scope) -> bool:

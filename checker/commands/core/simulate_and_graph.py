@@ -11,13 +11,18 @@ from click.core import ParameterSource
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.check_report import edit_lines
 from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
+from malachi_model.checker.commands.core.protocols import (
+    DOCUMENTED,
+    TARGET,
+    Protocol,
+    chosen_protocol,
+    protocol_of,
+)
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
-from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
 from malachi_model.checker.model.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report import counterexamples
-from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
 from malachi_model.checker.search.graph import (
@@ -80,7 +85,7 @@ from malachi_model.checker.support.wording import counted, unknown
     help="With --protocol target, count the runs that reach each race, and those in which service"
     " is due.",
 )
-@options.protocol_options
+@options.protocol_name_options
 @options.sharing_options()
 @options.format_option
 def simulate_command(
@@ -95,7 +100,7 @@ def simulate_command(
     shard: Shard | None,
     form: options.Format,
     *,
-    is_target: bool,
+    protocol_name: str | None,
     is_verbose: bool,
 ) -> int:
     """Play random runs of whole clusters, or take random walks through SCOPE.
@@ -108,11 +113,12 @@ def simulate_command(
     the faults end, the cluster has to serve and heal.
     """
     WATCHDOG.limit(max_seconds)
-    refuse_misplaced_options(name, is_target=is_target, is_verbose=is_verbose)
+    protocol = chosen_protocol(protocol_name, repairs) or DOCUMENTED
+    refuse_misplaced_options(name, protocol, is_verbose=is_verbose)
     if name is None:
         from malachi_model.checker.commands.core.simulate_clusters import Simulating  # noqa: PLC0415 - slow to import
 
-        simulating = Simulating(repairs, seed, walks, max_seconds, shard, is_target, is_verbose)
+        simulating = Simulating(protocol, seed, walks, max_seconds, shard, is_verbose)
         return simulating.run(address, folder, form)
     if address is not None or shard:
         raise click.UsageError(f"--scheduler and --shard share random runs: leave out {name}")
@@ -147,14 +153,14 @@ def simulate_command(
     return Exit.OK if report.steps else Exit.UNDETERMINED
 
 
-def refuse_misplaced_options(name: str | None, *, is_target: bool, is_verbose: bool) -> None:
+def refuse_misplaced_options(name: str | None, protocol: Protocol, *, is_verbose: bool) -> None:
     """Raise UsageError for an option that does not go with the SCOPE, or needs one."""
     source = click.get_current_context().get_parameter_source("steps")
     if name is None and source is ParameterSource.COMMANDLINE:
         raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
-    if is_verbose and (name is not None or not is_target):
+    if is_verbose and (name is not None or not protocol.counts_races):
         raise click.UsageError("-v is for the random runs of --protocol target, without a SCOPE")
-    if is_target and name is not None and not name.startswith("target-"):
+    if protocol == TARGET and name is not None and not name.startswith("target-"):
         raise click.UsageError(f"{name} is no scope of the target protocol: leave it out")
 
 
@@ -165,15 +171,7 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     if not trace.moves and report.trace is None:
         complain(f"{scope.name}: no walk took a step, so there is none to write")
         return
-    if scope.is_target:
-        from malachi_model.checker.model.network.scope_runs import run_of  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.report.target_runs import save_run  # noqa: PLC0415 - slow to import
-
-        save_run(folder, run_of(model, trace), scope.name, scope.sentence)
-        return
-    counterexamples.save_trace(
-        folder, SavedTrace(scope.name, scope.sentence, Setup(scope.name), model, scope, trace)
-    )
+    protocol_of(scope).save_counterexample(folder, scope.name, scope, trace)
 
 
 def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:

@@ -78,7 +78,7 @@ class Tally:
 
 
 @dataclass(frozen=True)
-class Protocol:
+class ClusterSampler:
     """The rules that random runs are played on, and how they are judged."""
 
     repairs: frozenset[str]
@@ -148,7 +148,7 @@ class Protocol:
 
 
 @dataclass(frozen=True, slots=True)
-class TargetProtocol:
+class TargetSampler:
     """The roles that random runs of the target protocol are played on. No breach is excused."""
 
     roles: Roles = field(default_factory=Roles)
@@ -173,6 +173,10 @@ class TargetProtocol:
         return shrink(play_seed(seed, self.roles))
 
 
+Sampler = ClusterSampler | TargetSampler
+Protocol, TargetProtocol = ClusterSampler, TargetSampler  # released names
+
+
 @dataclass(frozen=True, slots=True)
 class Sample:
     """A request to play some seeds, which any process can carry out."""
@@ -181,20 +185,25 @@ class Sample:
     seeds: range
     deadline: float | None = None
     """The time since the epoch after which no further run begins."""
-    target: TargetProtocol | None = None
+    target: TargetSampler | None = None
     """The protocol, if it is not the documented one with `repairs`."""
 
     def __str__(self) -> str:
         return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
 
+    @property
+    def sampler(self) -> Sampler:
+        """What plays the seeds."""
+        return self.target or ClusterSampler(self.repairs)
+
     def play(self, _show: Callable[[str], None] | None = None) -> Tally:
         """Play the seeds in order until a failure, an interrupt or the deadline; count results."""
-        protocol, tally = self.target or Protocol(self.repairs), Tally()
+        sampler, tally = self.sampler, Tally()
         with collector_paused():
             for seed in self.seeds:
                 if REQUEST.is_made or time.time() > (self.deadline or float("inf")):
                     break
-                protocol.count_run(seed, tally)
+                sampler.count_run(seed, tally)
                 if tally.failing is not None:
                     break
         return tally

@@ -4,7 +4,7 @@ import pytest
 
 from bench.blind_defects import DEFECTS, broken_invariant, text_with
 from bench.checkouts import ROOT, Checkout
-from malachi_model.checker.commands.core.check_campaigns import RUNS
+from malachi_model.checker.commands.core.protocols import RUNS
 from malachi_model.checker.model.scopes.scope_types import Level
 
 DEFAULT_RUNS = str(RUNS[Level.QUICK])  # read before a fixture sets it to 0

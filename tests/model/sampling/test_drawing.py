@@ -13,7 +13,7 @@ from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.refreshing import serve_unknown_end
 from malachi_model.checker.model.sampling.arguments import is_offered, with_drawn_arguments
-from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.player import Player
@@ -222,7 +222,7 @@ def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
 
     assert player.broken == {"records_are_kept_where_the_operator_asked"}
     assert (
-        Protocol(frozenset()).tolerance.hole_of(*player.broken, player.history.holes)
+        ClusterSampler(frozenset()).tolerance.hole_of(*player.broken, player.history.holes)
         == "stale-replay"
     )
     assert not played(*lines, rules=rules_with(frozenset({"no-replay"})), **cluster).broken

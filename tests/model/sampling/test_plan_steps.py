@@ -7,7 +7,7 @@ from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.plan import PLAN, repairs_after
-from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.rule_invariants import exemptions
 from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
@@ -42,7 +42,7 @@ WIPED_NAMESAKE = (
 
 def played(steps, repairs):
     """Return the player of a run that checks the rules' invariants too, and its alarms."""
-    protocol = Protocol(frozenset(with_dependencies(repairs)))
+    protocol = ClusterSampler(frozenset(with_dependencies(repairs)))
     player = protocol.new_player(0, Script(frontends=3, messages="apart"))
     for step in steps.split("; "):
         if not player.broken:
@@ -114,7 +114,7 @@ def test_new_range_ids_end_that_loss():
 
 def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
     verdicts = iter([set(), {"an invariant"}, set()])
-    monkeypatch.setattr(Protocol, "_unexplained", lambda *_: next(verdicts))
+    monkeypatch.setattr(ClusterSampler, "_unexplained", lambda *_: next(verdicts))
 
     assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
     assert next(verdicts, None) is None

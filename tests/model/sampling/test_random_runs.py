@@ -15,7 +15,7 @@ from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
-from malachi_model.checker.model.sampling.campaign import Protocol
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import (
     REPLACED,
@@ -46,7 +46,7 @@ def searched(steps, repairs=ALL, **settings):
 @pytest.mark.parametrize("seed", range(1, 21))
 @pytest.mark.parametrize("repairs", [ALL, frozenset()], ids=["repaired", "documented"])
 def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
-    player = Protocol(repairs).play(seed)
+    player = ClusterSampler(repairs).play(seed)
     script = script_of(player)
     name = name_of_run(script, repairs)
 
@@ -63,7 +63,7 @@ def test_a_seed_gives_the_same_run_whatever_the_hashes():
     program = (
         "from malachi_model.checker.model.sampling.campaign import *\n"
         "from malachi_model.checker.model.calls.repairs import REPAIRS\n"
-        "for seed in range(30): print(script_of(Protocol(frozenset(REPAIRS)).play(seed)))"
+        "for seed in range(30): print(script_of(ClusterSampler(frozenset(REPAIRS)).play(seed)))"
     )
 
     one, other = (
@@ -110,7 +110,7 @@ def test_a_step_is_read_as_it_is_written():
 def test_a_numbered_fault_hits_the_later_chance():
     steps = ["1: f1 splits r0 at once", "2: f1 produces a0 b3 and waits, but the batch is lost (2)"]
 
-    player = Protocol(ALL).new_player(1, Script())
+    player = ClusterSampler(ALL).new_player(1, Script())
     for each in steps:
         player.play(parse_step(each))
 
@@ -250,13 +250,13 @@ def test_a_step_without_its_message_says_so():
 def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monkeypatch):
     delete = controlplane.delete_topic
     script = Script(vnodes=1, steps=("1: f1 creates u at once", "2: f1 deletes u at once"))
-    assert not first_violation(script, Protocol(ALL).rules)[1]
+    assert not first_violation(script, ClusterSampler(ALL).rules)[1]
 
     def delete_both(metadata, command):
         return delete(delete(metadata, replace(command, topic="t"))[0], command)
 
     monkeypatch.setattr(controlplane, "delete_topic", delete_both)
-    _, broken = first_violation(script, Protocol(ALL).rules)
+    _, broken = first_violation(script, ClusterSampler(ALL).rules)
 
     assert "a_range_that_was_listed_keeps_its_block" in broken
 
@@ -293,7 +293,7 @@ def test_a_record_beyond_one_fenced_follower_is_still_of_the_same_segment():
 
 
 def played(*lines, **settings):
-    player = Protocol(ALL).new_player(1, Script(messages="apart", **settings))
+    player = ClusterSampler(ALL).new_player(1, Script(messages="apart", **settings))
     for number, line in enumerate(lines, 1):
         player.play(parse_step(f"{number}: {line}"))
     return player
@@ -338,7 +338,7 @@ def test_a_command_that_a_migration_refused_never_takes_effect(line):
     """[REP-22]"""
     steps = duplicated_during_a_migration(line)
     with_it, without = (
-        Protocol(it).new_player(1, Script()) for it in (ALL, ALL - {"topic-versions"})
+        ClusterSampler(it).new_player(1, Script()) for it in (ALL, ALL - {"topic-versions"})
     )
     before = merged(with_it.control).topics
     for step in map(parse_step, steps):
@@ -376,7 +376,7 @@ def test_a_late_commit_may_move_a_group_forward_only_where_no_commit_moves_it_ba
 @pytest.mark.parametrize(("late", "confirmed"), [("start", "0.1"), ("0.1", "0.2")])
 def test_a_late_commit_that_moves_a_group_back_harms_it_whatever_repairs_are_named(late, confirmed):
     script = Script(messages="apart", steps=overtaken_commit(late, confirmed))
-    rules = Protocol(frozenset(with_dependencies(["fetch-topic"]))).rules
+    rules = ClusterSampler(frozenset(with_dependencies(["fetch-topic"]))).rules
     in_name_only = replace(rules, repairs=rules.repairs | {"commit-upward"})
     of_the_repair = ("a_commit_that_would_move_its_group_back_is_refused",)
 
@@ -410,7 +410,9 @@ def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch(
     )
     script = Script(brokers=3, replicas=3, racks="a b c", is_hard=False, steps=steps)
 
-    player = Player(replace(script, messages="apart"), Protocol(frozenset()).rules).play_script()
+    player = Player(
+        replace(script, messages="apart"), ClusterSampler(frozenset()).rules
+    ).play_script()
 
     assert (player.unmet, player.broken, player.is_audited) == ({}, frozenset(), True)
 
@@ -457,11 +459,13 @@ RARE_HARMS = {
 @pytest.mark.parametrize(("hole", "invariant"), RARE_HARMS)
 def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invariant):
     script = settings_named(RARE_HARMS[hole, invariant]).script
-    documented = Protocol(frozenset())
+    documented = ClusterSampler(frozenset())
     repairs = next(each for each in CAUSES if each.name == hole).repairs
 
     harmed = Player(script, documented.rules).play_script()
-    repaired = Player(script, Protocol(frozenset(with_dependencies(repairs))).rules).play_script()
+    repaired = Player(
+        script, ClusterSampler(frozenset(with_dependencies(repairs))).rules
+    ).play_script()
 
     assert invariant in harmed.broken
     assert documented.tolerance.holes_of(invariant, harmed.history.holes) == (hole,)
@@ -476,8 +480,8 @@ def test_the_copies_of_a_deleted_topic_outlive_their_retention_until_orphans_are
         " 4: f1 expires what is more than 3 records at once"
     ).script
     # The audit creates the topic again, which is another hole.
-    without = Protocol(frozenset(with_dependencies(["new-range-ids"])))
-    sweeping = Protocol(without.repairs | {"orphan-sweep"})
+    without = ClusterSampler(frozenset(with_dependencies(["new-range-ids"])))
+    sweeping = ClusterSampler(without.repairs | {"orphan-sweep"})
 
     harmed = Player(script, without.rules).play_script()
     repaired = Player(script, sweeping.rules).play_script()

@@ -4,7 +4,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from malachi_model.checker.commands.core.check_campaigns import RUNS
+from malachi_model.checker.commands.core.protocols import RUNS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
 from malachi_model.checker.model.cluster.settings import UNRELIABLE

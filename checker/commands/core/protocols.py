@@ -1,0 +1,217 @@
+"""The three protocols behind one interface, which commands ask instead of telling them apart.
+
+A method imports what is slow to import, so that a command pays only for what it asks.
+"""
+
+# ruff: noqa: PLC0415 - see above
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.scopes.naming import parse_name, settings_named
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.exits import CommandError
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.random_runs import Sampled
+    from malachi_model.checker.model.sampling.campaign import Sampler, Tally
+    from malachi_model.checker.report.expectations import ExpectedSearch
+    from malachi_model.checker.report.target_defects import TargetResult
+
+RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+"""How many random runs of the repaired protocol a check of each level plays, and as many of the
+documented one. The default is about the fewest that take all branches of the repairs."""
+TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
+"""The same for the target protocol."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Protocol(ABC):
+    """A protocol: its scopes, its random runs, its counterexamples and its defects."""
+
+    name: str
+    """The value of `--protocol`."""
+    adjective: str
+    """What a report calls it, such as `partly repaired`."""
+    options: str
+    """The options that choose it, each after a space."""
+    json_field: str
+    """The field of the JSON report of `check` that holds the result of its random runs."""
+    seeds_suffix: str = ""
+    """The words after a number of seeds that name it, such as ` of the target`."""
+    repairs: tuple[str, ...] = ()
+    own_sources: tuple[str, ...] = ()
+    """The folders in which an edit concerns no other protocol."""
+    cases_name_their_scope: bool = True
+    """Whether a saved case needs a listed scope to be played again."""
+    has_expected_searches: bool = False
+    """Whether it has defects and findings that a search has to show."""
+    counts_races: bool = False
+    """Whether its random runs count the races that they reach."""
+
+    def can_search(self, scope: Scope) -> bool:
+        """Return whether a scope can be searched with this protocol."""
+        return protocol_of(scope) == self
+
+    def scopes_among(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Return the scopes that it can search. Raises CommandError if the user named another."""
+        others = [scope for scope in scopes if not self.can_search(scope)]
+        if others and are_named:
+            raise CommandError(
+                f"{others[0].name} is a scope of the {protocol_of(others[0]).name} protocol:"
+                " leave out the option that chooses another"
+            )
+        return tuple(filter(self.can_search, scopes))
+
+    def symmetries_of(self, _scope: Scope, /) -> list[str]:
+        """Return the names of the symmetries of one of its scopes."""
+        return []
+
+    @abstractmethod
+    def save_counterexample(self, folder: Path, name: str, scope: Scope, trace: Trace) -> None:
+        """Write a run through one of its scopes to a folder, as a case of this name."""
+
+    @abstractmethod
+    def seeds(self, level: Level) -> range:
+        """Return the seeds of the random runs that a check of this level plays."""
+
+    @abstractmethod
+    def sampler(self) -> "Sampler":
+        """Return what plays its random runs, in any process."""
+
+    @abstractmethod
+    def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
+        """Return the result of its random runs, which shrinks, shows and saves a failing one."""
+
+    def expected_searches(self) -> "list[ExpectedSearch]":
+        """Return its defects and findings that a search has to show."""
+        return []
+
+    def play_defects(self) -> "list[TargetResult]":
+        """Play its defects that an arranged run has to show, and return their results."""
+        return []
+
+
+class _OfCalls(Protocol):
+    """What the documented protocol and its repaired forms have in common."""
+
+    def symmetries_of(self, scope: Scope, /) -> list[str]:
+        if settings_named(scope.name):  # it has none, and its model is slow to build
+            return []
+        return [each.name for each in scope.build().symmetries]
+
+    def save_counterexample(self, folder: Path, name: str, scope: Scope, trace: Trace) -> None:
+        from malachi_model.checker.model.cases.case_types import Setup
+        from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
+
+        setup = Setup(scope.name)
+        save_trace(folder, SavedTrace(name, scope.sentence, setup, scope.build(), scope, trace))
+
+    def seeds(self, level: Level) -> range:
+        is_partly_repaired = 0 < len(self.repairs) < len(REPAIRS)
+        return range(0 if is_partly_repaired else RUNS[level])
+
+    def sampler(self) -> "Sampler":
+        from malachi_model.checker.model.sampling.campaign import ClusterSampler
+
+        return ClusterSampler(frozenset(self.repairs))
+
+    def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
+        from malachi_model.checker.commands.core.random_runs import ClusterSampled
+
+        return ClusterSampled(self.adjective, self.options, tally, is_complete, self.repairs)
+
+
+class _Documented(_OfCalls):
+    def expected_searches(self) -> "list[ExpectedSearch]":
+        from malachi_model.checker.report.expectations import expected_records
+
+        return expected_records()
+
+
+class _Repaired(_OfCalls):
+    def can_search(self, scope: Scope) -> bool:
+        """Return True also for a scope with other repairs or none, since it can be given these."""
+        return isinstance(protocol_of(scope), _OfCalls)
+
+
+class _Target(Protocol):
+    def save_counterexample(self, folder: Path, name: str, scope: Scope, trace: Trace) -> None:
+        from malachi_model.checker.model.network.scope_runs import run_of
+        from malachi_model.checker.report.target_runs import save_run
+
+        save_run(folder, run_of(scope.build(), trace), name, scope.sentence)
+
+    def seeds(self, level: Level) -> range:
+        return range(TARGET_RUNS[level])
+
+    def sampler(self) -> "Sampler":
+        from malachi_model.checker.commands.core.random_runs import TARGET_SAMPLER
+
+        return TARGET_SAMPLER
+
+    def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
+        from malachi_model.checker.commands.core.random_runs import TargetSampled
+
+        return TargetSampled(self.adjective, self.options, tally, is_complete)
+
+    def play_defects(self) -> "list[TargetResult]":
+        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+        from malachi_model.checker.report.target_defects import play_defect
+
+        return [play_defect(each) for each in TARGET_DEFECTS]
+
+
+def protocol_with(repairs: Collection[str]) -> Protocol:
+    """Return the documented protocol with these repairs, which may be none."""
+    if not repairs:
+        return DOCUMENTED
+    ordered = tuple(each for each in REPAIRS if each in repairs)
+    has_all = len(ordered) == len(REPAIRS)
+    return _Repaired(
+        name="repaired",
+        adjective="repaired" if has_all else "partly repaired",
+        options=" --repaired" if has_all else f" --repairs {','.join(ordered)}",
+        json_field="sampled",
+        repairs=ordered,
+    )
+
+
+DOCUMENTED: Protocol = _Documented(
+    name="documented",
+    adjective="documented",
+    options="",
+    json_field="documented_sampled",
+    seeds_suffix=" of the documented protocol",
+    has_expected_searches=True,
+)
+REPAIRED = protocol_with(REPAIRS)
+TARGET: Protocol = _Target(
+    name="target",
+    adjective="target",
+    options=" --protocol target",
+    json_field="target_sampled",
+    seeds_suffix=" of the target",
+    own_sources=("reference/target/", "checker/model/network/"),
+    cases_name_their_scope=False,
+    counts_races=True,
+)
+PROTOCOLS = (REPAIRED, DOCUMENTED, TARGET)
+"""All of them, in the order in which a check reports their random runs."""
+
+
+def protocol_of(scope: Scope) -> Protocol:
+    """Return the protocol that a scope searches."""
+    return TARGET if scope.is_target else protocol_with(parse_name(scope.name).repairs)
+
+
+def chosen_protocol(name: str | None, repairs: Collection[str] = ()) -> Protocol | None:
+    """Return the protocol that `--protocol` or some repairs choose; None if neither is given."""
+    if repairs:
+        return protocol_with(repairs)
+    return next((each for each in PROTOCOLS if each.name == name), None)
