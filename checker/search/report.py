@@ -152,6 +152,8 @@ class Report:
     """Whether this report was read from the cache of an earlier search."""
     known: tuple[tuple[str, int], ...] = ()
     """For each known hole of the protocol, in how many steps it broke an invariant of harm."""
+    missed_goals: tuple[str, ...] = ()
+    """The unreached goals that leave the search undecided. Its scope says which, not the search."""
 
     @property
     def but_for(self) -> tuple[str, ...]:

@@ -74,6 +74,8 @@ def junit_report(results: Results) -> str:
     for scope, report in results.searched:
         changes = [junit_failure(it, "changed", edited) for it in change_messages(scope, report)]
         ends = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
+        if reason := check_report.why_undetermined(report):
+            ends = ends or [Skipped(reason)]
         size = junit_case(AS_RECORDED, scope.name, *ends, seconds=report.seconds)
         laws = (_invariant_test(scope, report, law, edited) for law in report.laws)
         suites[scope.name] = [*laws, size]
@@ -145,6 +147,9 @@ def markdown_summary(results: Results) -> Iterator[str]:
         yield from ("", "### Error", "", "\n".join(code_block(error.text)))
     if left := [*undecided_lines(searched), *not_searched_lines(unsearched)]:
         yield from ("", "### Without a verdict", "", *(f"- {escape(each)}" for each in left))
+    if unreached := [*_unreached_lines(searched)]:
+        yield from ("", "Goals of the listed scopes that these bounds do not reach:", "")
+        yield from unreached
     known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
     if known:
         yield from ("", "Known findings occurred, which do not fail the check:", "")
@@ -164,6 +169,14 @@ def markdown_summary(results: Results) -> Iterator[str]:
         for found in (expected.defects, expected.findings):
             yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
     yield from (f"- {escape(each.problem)}" for each in target_defects if each.problem)
+
+
+def _unreached_lines(searched: Searched) -> Iterator[str]:
+    """Yield a line for each scope that holds without reaching goals that it does not need."""
+    for scope, report in searched:
+        names = ", ".join(goal.name for goal in report.goals if not goal.reached)
+        if names and report.verdict == "holds" and not scope.needs_its_goals:
+            yield f"- {escape(f'{scope.name}: {names}')}"
 
 
 def annotations(searched: Searched, unsearched: Unsearched, edits: Sequence[Edit]) -> Iterator[str]:

@@ -80,13 +80,16 @@ def why_undetermined(report: Report) -> str | None:
     """Return why a search is undecided although it found no violation, or None if it is not."""
     if report.verdict != "holds":
         return None
+    if report.missed_goals:
+        goals = ", ".join(map(repr, report.missed_goals))
+        return f"no run reaches the goal{'s' if len(report.missed_goals) > 1 else ''} {goals}"
     if report.states == 1:
         return "no step changes anything in it"
     return None if applied_invariants(report) else "no invariant applies in it"
 
 
 def verdict_of(report: Report) -> str:
-    """Return the verdict of a search; `undetermined` if no step ran or no invariant applied."""
+    """Return the verdict of a search; `undetermined` if it has not shown what it had to."""
     return report.verdict if why_undetermined(report) is None else "undetermined"
 
 
@@ -95,11 +98,13 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
     Such an ad hoc scope may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
+    A missed goal that the scope needs leaves it undecided.
     """
     fails = any(law.verdict == "broken" for law in report.laws)
     if scope.size is not None or fails or report.verdict != "broken":
         return report
-    return replace(report, verdict="holds")
+    missed = (goal.name for goal in report.goals if scope.needs_its_goals and not goal.reached)
+    return replace(report, verdict="holds", missed_goals=tuple(missed))
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:

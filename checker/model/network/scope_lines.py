@@ -100,6 +100,10 @@ class Pattern(NamedTuple):
     to: str
     kind: str
 
+    def __str__(self) -> str:
+        link = f"{self.sender} -> {self.to}"
+        return link if self.kind == "*" else f"{link}: {self.kind}"
+
     def matches(self, sender: Address, to: Address, kind: str) -> bool:
         """Whether a message of this kind on this link is selected."""
         return self.sender in {"*", sender} and self.to in {"*", to} and self.kind in {"*", kind}
@@ -236,7 +240,7 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
     A line may end in `; late: PATTERN, ...` and `; lost: PATTERN, ...`. The late messages are still
     in flight when the search begins.
     """
-    parsed = [_first_line(line, reader) for line in lines]
+    parsed = [first_line(line, reader) for line in lines]
     player = Player(reader.layout, roles)
     with suppress(BreachError), blaming_rules(lambda: _run_so_far(player)):
         for line, (action, late, lost) in zip(lines, parsed, strict=True):
@@ -261,7 +265,8 @@ def _run_so_far(player: Player) -> FailedRun:
     return FailedRun("the lines that the scope begins with", tuple(steps))
 
 
-def _first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
+def first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
+    """Return the action of a line of `first`, and the patterns of its late and lost messages."""
     action, *clauses = line.split(";")
     patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
     for clause in clauses:

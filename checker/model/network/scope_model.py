@@ -1,10 +1,11 @@
 """Builds the model of an exhaustive scope of the target."""
 
 from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network import implied_goals, wording
 from malachi_model.checker.model.network.actions import (
     Ask,
     Fire,
@@ -49,7 +50,7 @@ from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.service_invariants import (
     every_valid_request_succeeds,
 )
-from malachi_model.checker.search.model import Model, ProgressGoal
+from malachi_model.checker.search.model import Goal, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request
 from malachi_model.reference.target.values import Address
 
@@ -58,10 +59,22 @@ FAULTS = "faults"
 
 
 def build_model(
-    name: str, bounds: Bounds, roles: Roles = Roles(), invariants: Invariants = SAFETY
+    name: str,
+    bounds: Bounds,
+    roles: Roles = Roles(),
+    invariants: Invariants = SAFETY,
+    *,
+    is_own: bool = False,
 ) -> Model:
-    """Return the model of a scope. Raises LineError for a line that is wrong."""
-    return TargetScope(bounds, roles, invariants).model(name)
+    """Return the model of a scope. Raises LineError for a line that is wrong.
+
+    A user's own scope also has the goals that its lines imply.
+    """
+    scope = TargetScope(bounds, roles, invariants)
+    model = scope.model(name)
+    if is_own and not scope.first.breaches:
+        return replace(model, goals=(*model.goals, *scope.implied_goals()))
+    return model
 
 
 class TargetScope:
@@ -118,6 +131,12 @@ class TargetScope:
             progress=self._service(),
             fair=rule_names - {"fault"} if self.bounds.must_succeed else frozenset(),
         )
+
+    def implied_goals(self) -> Iterator[Goal]:
+        """Yield the goals that say that each line has its effect in some run."""
+        yield from implied_goals.goals_of_first(self.bounds, self.first)
+        yield from implied_goals.goals_of_requests(self.bounds, self.requests)
+        yield from implied_goals.goals_of_faults(self.bounds, FAULTS)
 
     def _initial(self) -> dict[str, Hashable]:
         network, wiring = self.first.network, self.wiring

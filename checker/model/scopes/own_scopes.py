@@ -1,7 +1,7 @@
 """Scopes in a user's own file, which has the format of `scopes.toml` without recorded results."""
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -12,6 +12,7 @@ from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.building import build_model, reject_impossible_faults
+from malachi_model.checker.model.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.scopes.naming import rules_for
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
@@ -22,7 +23,7 @@ from malachi_model.checker.model.scopes.scopes_file import (
     mistakes_in,
     read_entries_of,
 )
-from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_scope
+from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.wording import DataFileError, unknown
 
@@ -114,7 +115,8 @@ def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: Boun
     if name not in entries:
         raise DataFileError(f"{file}: {name}: a scope of the target has no modes and no repairs")
     tables = {**naming.scope_entries(), **entries, name: {"sentence": SENTENCE, **entries[name]}}
-    return Definition(replace(target_scope(name, tables), file=file), bounds)
+    build = partial(target_model, name, bounds, is_own=True)
+    return Definition(replace(target_scope(name, tables), build=build, file=file), bounds)
 
 
 def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
@@ -132,9 +134,6 @@ def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
         tolerated = tuple(each.name for each in open_holes(rules.repairs))
     elif world.script is None and "findings" not in entry:
         tolerated = naming.findings_of_kind(name, world)
-    confirm: Callable[[], None] | None = None
-    if world.script is not None and not (world.script.is_open or parsed.repairs):
-        confirm = partial(_reject_impossible_faults, file, name, world)
     scope = Scope(
         name,
         entry.get("sentence", SENTENCE),
@@ -142,7 +141,7 @@ def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
         show=formatter_of(world),
         mode=parsed.mode,
         file=file,
-        confirm=confirm,
+        confirm=partial(_reject_impossible_faults, file, name, entry["world"], world, tolerated),
         script=world.script,
     )
     return Definition(scope, world, tolerated)
@@ -152,6 +151,25 @@ def _model(name: str, world: World, tolerated: tuple[str, ...]) -> Model:
     return build_model(name, world, rules_for(name, world), tolerated)
 
 
-def _reject_impossible_faults(file: str, name: str, world: World) -> None:
+def _reject_impossible_faults(
+    file: str, name: str, table: Table, world: World, tolerated: tuple[str, ...]
+) -> None:
+    """Raise DataFileError if the scope asks for a fault, or allows one, that happens in no run."""
+    stem = naming.parse_name(name).world
     with _locating_errors(file):
-        reject_impossible_faults(name, world, rules_for(name, world))
+        try:
+            _require_faults(name, table, world, tolerated)
+        except ScopeError as error:
+            if not naming.parse_name(name).repairs:
+                raise error_at(stem, error.words, error.reason) from None
+            # To keep a fault from happening may be just what a repair is for.
+            _require_faults(stem, table, world, tuple(each.name for each in CAUSES))
+
+
+def _require_faults(name: str, table: Table, world: World, tolerated: tuple[str, ...]) -> None:
+    if (script := world.script) is not None:
+        written = replace(script, acts=0, anytime=())
+        reject_impossible_faults(name, replace(world, script=written), rules_for(name, world))
+    for word in idle_faults(table, world, partial(_model, name, tolerated=tolerated)):
+        reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
+        raise error_at(name, word, reason)

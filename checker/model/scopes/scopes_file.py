@@ -46,7 +46,30 @@ BOUNDS_OF_A_SCRIPT = {
     "tick": (0, 999_999),
     "bits": (1, 3),  # a key is one digit, and the audit needs a key for each range
     "domains": (0, 9),
+    "roll_at": (0, 999_999),
+    "acts": (0, 99),
 }
+BOUNDS_OF_A_NETWORK = {
+    "brokers": (1, 9),
+    "frontends": (1, 9),
+    "coordinators": (0, 9),
+    "vnodes": (1, 2),
+    "patience": (1, 999_999),
+    "timeout": (1, 999_999),
+    "most_faults": (0, 999),
+}
+BOUNDS_OF_A_WORLD = {
+    "segments": (1, 99),
+    "batches": (1, 99),
+    "tries": (1, 99),
+    "at_once": (1, 99),
+    "bits": (1, 8),
+    "spares": (0, 1),
+    "budgets": (1, 999_999),
+    "roll_at": (0, 999_999),
+}
+COUNTS = (0, 100)
+"""The bounds of each other number in a table `world`. A search ends only far below the upper."""
 OF_A_SCRIPT: Table = {
     **{each.name: each.default for each in fields(Script)},
     "first": [""],
@@ -96,7 +119,6 @@ MOST_IN_OPEN = 3
 
 Such a search has names for the records of only this many frontends.
 """
-MOST_COORDINATORS = 9
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -188,6 +210,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
     if "script" in world:
         yield from _type_mistakes(world, BESIDE_A_SCRIPT)
         yield from _type_mistakes(world["script"], OF_A_SCRIPT)
+        yield from _out_of_bounds("faults", world.get("faults"), *COUNTS)
         yield from _script_mistakes(Script(**world["script"]), world.get("faults"))
         return
     yield from _type_mistakes(world, OF_A_WORLD)
@@ -195,6 +218,8 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
         yield from _type_mistakes(world.get(key, {}), examples)
     restarts = world.get("restarts", {})
     yield from _type_mistakes(restarts, dict.fromkeys(restarts, 0))
+    for key, value in world.items():
+        yield from _out_of_bounds(key, value, *BOUNDS_OF_A_WORLD.get(key, COUNTS))
     for key, kind in (("kinds", FaultKind), ("duties", Duty)):
         named = [str(each).lower() for each in world.get(key, ())]
         yield from _unknown_words(
@@ -205,6 +230,10 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
 def _network_mistakes(entry: Table) -> Iterator[tuple[str, str]]:
     network = entry.get("network", {})
     yield from _type_mistakes(network, OF_A_NETWORK)
+    for key, (least, most) in BOUNDS_OF_A_NETWORK.items():
+        yield from _out_of_bounds(key, network.get(key), least, most)
+    if network.get("segment_max_bytes") == 0:
+        yield "segment_max_bytes", "`segment_max_bytes` has to be 1 or more"
     goals = network.get("goals", {})
     yield from _type_mistakes(goals, {goal: [""] for goal in goals})
     if "network" in entry and "world" in entry:
@@ -219,14 +248,13 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
             raise error_at(name, "like", f"no network {like!r} is defined earlier in the file")
         table = {**network_table(like, entries), **table}
     bounds = Bounds(**table)
-    limits = {"brokers": 9, "replicas": bounds.brokers, "frontends": 9, "vnodes": 2}
-    for key, most in limits.items():
-        if not 1 <= getattr(bounds, key) <= most:
-            raise error_at(name, key, f"`{key}` has to be from 1 to {most}")
-    if bounds.coordinators > MOST_COORDINATORS:
-        raise error_at(
-            name, "coordinators", f"`coordinators` has to be at most {MOST_COORDINATORS}"
-        )
+    if not 1 <= bounds.replicas <= bounds.brokers:
+        raise error_at(name, "replicas", f"`replicas` has to be from 1 to {bounds.brokers}")
+    own = entries[name]["network"]
+    if own.get("faults") and not bounds.most_faults:
+        raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
+    if own.get("most_faults") and not bounds.faults:
+        raise error_at(name, "most_faults", "no fault can happen: list some in `faults`")
     return table
 
 
@@ -234,8 +262,8 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
     """Yield each conflict between a scope's settings, as (offending word, reason)."""
     if len(world.refreshes) != (count := len(world.frontends)):
         yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
-    if not world.segments:
-        yield "segments", "`segments` has to be 1 or more"
+    if len(world.frontends) > (most := BOUNDS_OF_A_SCRIPT["frontends"][1]):
+        yield "batches", f"`batches` has a list for each frontend, and there are at most {most}"
     named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
     yield from _unknown_words("frontend", named, world.frontends)
 
@@ -245,8 +273,7 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
     for key, words in CHOICES.items():
         yield from _unknown_words(f"choice of {key}", [getattr(script, key)], words)
     for key, (least, most) in BOUNDS_OF_A_SCRIPT.items():
-        if not least <= getattr(script, key) <= most:
-            yield key, f"`{key}` has to be from {least} to {most}"
+        yield from _out_of_bounds(key, getattr(script, key), least, most)
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
     if script.steps and (script.first or script.acts or script.anytime or script.unreliable):
@@ -273,6 +300,18 @@ def _fixed_script_mistakes(script: Script, faults: int | None) -> Iterator[tuple
         yield "unreliable", "no fault can happen: say how many may, as in `world.faults = 1`"
     if not (script.first or any(script.together) or script.last):
         yield "last", "nothing happens: put an act into `first`, `together` or `last`"
+
+
+def _out_of_bounds(key: str, value: object, least: int, most: int) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each number in a setting, at any depth, that is out of bounds."""
+    if isinstance(value, dict):
+        for name, each in value.items():
+            yield from _out_of_bounds(name, each, least, most)
+    elif isinstance(value, list):
+        for each in value:
+            yield from _out_of_bounds(key, each, least, most)
+    elif isinstance(value, int) and not least <= value <= most:
+        yield key, f"`{key}` has to be from {least} to {most}"
 
 
 def _unknown_words(

@@ -33,12 +33,12 @@ def bounds_of(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Bounds:
     return Bounds(**settings)
 
 
-def target_model(name: str, bounds: Bounds) -> Model:
+def target_model(name: str, bounds: Bounds, *, is_own: bool = False) -> Model:
     """Return the model of a scope, with the roles of the reference."""
     from malachi_model.checker.model.network.scope_model import build_model  # noqa: PLC0415 - a list of scopes does not wait for it
 
     try:
-        return build_model(name, bounds)
+        return build_model(name, bounds, is_own=is_own)
     except LineError as error:
         raise error_at(name, error.line, str(error)) from None
 

@@ -1,0 +1,125 @@
+"""In a scope of one's own, what did not happen is no pass."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from malachi_model import check
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+
+NETWORK = "[mine.network]\nbrokers = 1\nreplicas = 1\n"
+PRODUCE = 'requests = ["p1 asks f1 to produce a"]\n'
+SCRIPT = '[mine.world]\nscript.together = [["f1 produces a0"]]\n'
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def written(text):
+    Path("mine.toml").write_text(text, "utf-8")
+    return "mine.toml"
+
+
+MISSED = {
+    "closed": PRODUCE + 'goals.closed = ["t/r0/s0 is sealed"]',
+    "produce a b": 'requests = ["p1 asks f1 to produce a b", "p2 asks f1 to produce a"]\n'
+    "must_succeed = true",
+    "split t/r7": 'requests = ["p1 asks f1 to split t/r7"]',
+    "to produce a": PRODUCE + 'lost = ["f1 -> b1"]',
+    "create t": PRODUCE + 'first = ["p0 asks f1 to create t"]',
+    "t/r0/s5 damaged": PRODUCE + 'faults = ["f1 restarts", "b1 finds t/r0/s5 damaged"]',
+    "Fence": PRODUCE + 'first = ["p0 asks f1 to produce a; lost: f1 -> b1: Fence"]',
+}
+
+
+@pytest.mark.parametrize("words", MISSED)
+def test_a_missed_goal_is_undecided_and_named_in_each_format(words, capsys, monkeypatch):
+    file = written(NETWORK + MISSED[words])
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+
+    code = run(["check", file, "--markdown", "page.md", "--junit", "junit.xml"])
+
+    printed, result = capsys.readouterr(), check(file)
+    assert (code, result.verdict, bool(result)) == (Exit.UNDETERMINED, "undecided", False)
+    (warning,) = (line for line in printed.out.splitlines() if line.startswith("::warning"))
+    files = [Path(name).read_text("utf-8") for name in ("page.md", "junit.xml")]
+    for text in (printed.err, warning, str(result), *files):
+        assert words in text
+    assert run(["check", file, "--format", "json"]) == Exit.UNDETERMINED
+    (scope,) = json.loads(capsys.readouterr().out)["scopes"]
+    assert scope["verdict"] == "undetermined"
+    assert [words in goal["name"] for goal in scope["goals"] if not goal["reached"]] == [True]
+
+
+def test_a_goal_can_expect_a_refusal_unless_the_request_must_succeed():
+    text = f'{NETWORK}{PRODUCE}first = ["p0 asks f1 to delete t"]\n'
+    text += 'goals.refused = ["p1.1 gets NoSuchTopic"]\n'
+
+    assert check(written(text))
+    assert check(written(text + "must_succeed = true")).verdict == "undecided"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "text",
+    [
+        NETWORK + PRODUCE + 'faults = ["b1 finds t/r0/s0 damaged"]',
+        NETWORK + 'requests = ["p1 asks f1 to produce a", "p2 asks f1 to delete t"]',
+        SCRIPT + 'faults = 1\nscript.unreliable = ["batches"]',
+        '[mine.world]\nbatches = [[1], []]\nfaults = 1\nkinds = ["loss"]',
+    ],
+)
+def test_what_happens_in_some_runs_is_enough(text):
+    assert check(written(text))
+
+
+IDLE = {
+    "`followers`": SCRIPT + 'faults = 1\nscript.unreliable = ["batches", "followers"]',
+    "`disk`": '[mine.world]\nbatches = [[1], []]\nfaults = 1\nkinds = ["loss", "disk"]',
+    "`loss`": '[mine.world]\nbatches = [[1], []]\nkinds = ["loss"]',
+    "`expiries`": "[mine.world]\nbatches = [[1], []]\nexpiries = 1",
+    "f2 restarts": '[mine.world.script]\nfirst = ["f2 restarts, but the batch is lost"]\n'
+    'acts = 1\nanytime = ["roll"]',
+    "`most_faults`": NETWORK + PRODUCE + 'faults = ["b1 restarts"]\nmost_faults = 0',
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", IDLE)
+def test_a_fault_that_can_never_happen_is_refused(words, capsys):
+    file = written(IDLE[words])
+
+    assert run(["check", file]) == Exit.USAGE
+
+    assert words in capsys.readouterr().err
+    with pytest.raises(ValueError, match=rf"mine\.toml:\d.*{words}"):
+        check(f"{file}:mine-repaired" if "script" in IDLE[words] else file)
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "network.segment_max_bytes = 0",
+        "network.timeout = 0",
+        "network.patience = 0",
+        "network.brokers = 1000000000",
+        "world.segments = 1000000000",
+        "world.bits = 1000000000",
+        "world.bits = 0",
+        "world.batches = [[1000000000], []]",
+        "world.refreshes = [0, 1000000000]",
+        "world.future.rolls = 1000000000",
+        "world.budgets = [0]",
+        "world.script.acts = 1000000000",
+    ],
+)
+def test_an_absurd_setting_is_refused_with_its_line(setting, capsys):
+    key = setting.split()[0].rpartition(".")[2]
+
+    assert run(["check", written(f"[mine]\n{setting}")]) == Exit.USAGE
+
+    assert f"mine.toml:2: in mine, `{key}` has to be" in capsys.readouterr().err
