@@ -1,8 +1,10 @@
 """The recorded rules: a copy of the modules of `reference` as `check --record` last accepted them.
 
-They show whether a run did harm before an edit, too. The copy ships with the package, because a
-wheel has no git history, and in CI the edit is already committed. It is a zip file, which Python
-can import, and which a search or a replacement in the source does not touch.
+They show what an edit has changed, and whether a run did harm before it, too.
+
+The copy ships with the package, because a wheel has no git history, and in CI the edit is already
+committed. It is a zip file, which Python can import, and which a search or a replacement in the
+source does not touch.
 """
 
 import ast
@@ -18,12 +20,14 @@ from malachi_model.checker.support.definitions import parse_stripped
 from malachi_model.checker.support.exits import CommandError
 
 PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
+TARGET = "target/"
 
 
 def current_sources() -> dict[str, bytes]:
-    """Return the modules of the documented and the repaired protocol, by file name."""
-    files = sorted((INSTALLED / "reference").glob("[!._]*.py"))
-    return {each.name: each.read_bytes() for each in files}
+    """Return the modules of all protocols, by their paths in `reference`."""
+    folder = INSTALLED / "reference"
+    files = sorted(each for each in folder.rglob("[!.]*.py") if each.stem != "__init__")
+    return {each.relative_to(folder).as_posix(): each.read_bytes() for each in files}
 
 
 def recorded_sources() -> Mapping[str, bytes]:
@@ -38,14 +42,21 @@ def recorded_sources() -> Mapping[str, bytes]:
         ) from None
 
 
+def edited_files() -> list[str]:
+    """Return the modules that differ from the recorded ones in more than comments and types."""
+    current, recorded = current_sources(), recorded_sources()
+    return [
+        name
+        for name in sorted({*current, *recorded})
+        if (new := current.get(name)) != (old := recorded.get(name))
+        and (new is None or old is None or _code_in(new) != _code_in(old))
+    ]
+
+
 @cache
 def are_rules_edited() -> bool:
-    """Return whether the rules differ from the recorded ones in more than comments and types."""
-    current, recorded = current_sources(), recorded_sources()
-    return current.keys() != recorded.keys() or any(
-        source != recorded[name] and _code_in(source) != _code_in(recorded[name])
-        for name, source in current.items()
-    )
+    """Return whether a module of the documented or the repaired protocol is edited."""
+    return any(not name.startswith(TARGET) for name in edited_files())
 
 
 def _code_in(source: bytes) -> str:
@@ -73,8 +84,11 @@ def import_recorded_rules() -> None:
     """Let this process, which has not yet imported any rule, import the recorded ones instead.
 
     A module that the record lacks cannot be imported: the edit would be compared with itself.
+    The target's modules stay the current ones.
     """
     package = import_module("malachi_model.reference")
+    import_module("malachi_model.reference.target")
     package.__path__.insert(0, str(PATH))
     for name in current_sources().keys() - recorded_sources().keys():
-        sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment]
+        if not name.startswith(TARGET):
+            sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment]

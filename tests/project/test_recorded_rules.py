@@ -4,12 +4,12 @@ import pytest
 
 from malachi_model.checker.support import recorded_rules
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.recorded_rules import are_rules_edited
+from malachi_model.checker.support.recorded_rules import edited_files
 
 
 @pytest.mark.slow
 def test_the_recorded_rules_are_the_reference():
-    assert not are_rules_edited(), "run `make record`"
+    assert not edited_files(), "run `make record`"
 
 
 def test_a_record_whose_compressed_data_is_damaged_is_refused_and_replaced(tmp_path, monkeypatch):

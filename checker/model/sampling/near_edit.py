@@ -1,0 +1,177 @@
+"""Spends a fixed number of random runs on the states in which an edit of the rules matters.
+
+A watcher plays a run, and names the places at which the edited code runs, or gives another result
+than the recorded code. Later runs go back to such a place, and go on from it in another way. Each
+kind of place gets the same share, so a rare one is tried as often as a common one.
+
+The runs of a round follow from the first seed and the earlier rounds alone, so the result does not
+depend on time or on the number of workers.
+"""
+
+from collections import Counter
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, NamedTuple, Protocol
+
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.processes import REQUEST, map_in_workers
+
+ROUND = 50
+"""How many runs are chosen at once."""
+FRESH = 0.3
+"""The share of the runs that begin with a new seed, once there is a place to go back to."""
+WITHOUT_DIFFERENCE = 0.15
+"""The share of the others that go back to where edited code has given its recorded result."""
+MOST_TURNS = 4
+KEPT = 4
+"""How many places are kept of one kind in one context."""
+
+
+class Turn(NamedTuple):
+    """After `at` steps of a run, take the steps of `lead`, and draw the rest from another seed."""
+
+    at: int
+    seed: int
+    lead: tuple[Any, ...] = ()
+
+
+class Trial(NamedTuple):
+    """The random run of a seed, which may take some turns."""
+
+    seed: int
+    turns: tuple[Turn, ...] = ()
+    history: Any = None
+    """The `history` of the run that the last turn leaves."""
+
+
+class Place(NamedTuple):
+    """A state to go on from: that after `at` steps of a run, and then the steps of `lead`."""
+
+    kind: Hashable
+    """What the edit does there."""
+    context: Hashable
+    """What tells the state from others of its kind."""
+    at: int
+    lead: tuple[Any, ...] = ()
+    differs: bool = True
+    """False if edited code runs there, and gives its recorded result."""
+
+
+class Difference(NamedTuple):
+    """A step, and what it does on the recorded rules and on the edited ones."""
+
+    step: str
+    before: Sequence[str]
+    after: Sequence[str]
+
+
+class Observation(NamedTuple):
+    """What a watcher has seen in a run, after its last turn."""
+
+    is_broken: bool
+    taken: set[str]
+    """The probes that the run has passed."""
+    places: Sequence[Place] = ()
+    difference: Difference | None = None
+    history: Any = None
+    """Whatever saves the watcher from drawing this run again, when a later one leaves it."""
+    false_guarantee: str | None = None
+    """How a message has broken a guarantee on which the proof relies."""
+
+
+class Watcher(Protocol):
+    """Plays the runs of one protocol, and compares them with the recorded rules."""
+
+    def watch(self, trial: Trial) -> Observation:
+        """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
+
+
+class _Places:
+    """Places with their runs, by kind and context."""
+
+    def __init__(self, dice: Random) -> None:
+        self._dice = dice
+        self.kinds: dict[Hashable, dict[Hashable, list[tuple[Trial, Place]]]] = {}
+        self._tries: Counter[Hashable] = Counter()
+
+    def add(self, trial: Trial, place: Place) -> None:
+        """Keep a place. One seed must not fill a context, as its cluster may allow no harm."""
+        kept = self.kinds.setdefault(place.kind, {}).setdefault(place.context, [])
+        if all(other.seed != trial.seed for other, _ in kept):
+            kept.append((trial, place))
+            del kept[:-KEPT]
+
+    def draw(self) -> Trial:
+        """Return a run that goes on from a place, most likely one that was seldom tried."""
+        dice, tries = self._dice, self._tries
+        (kind,) = dice.choices([*self.kinds], [1 / (1 + tries[it]) for it in self.kinds])
+        contexts = self.kinds[kind]
+        (context,) = dice.choices([*contexts], [1 / (1 + tries[kind, it]) for it in contexts])
+        tries.update([kind, (kind, context)])
+        trial, place = dice.choice(contexts[context])
+        turn = Turn(place.at, dice.getrandbits(32), place.lead)
+        return trial._replace(turns=(*trial.turns, turn))
+
+
+@dataclass(slots=True)
+class EditTally:
+    """What the runs near an edit came to."""
+
+    runs: int = 0
+    mattered: int = 0
+    """In how many of them a step had another result than on the recorded rules."""
+    taken: set[str] = field(default_factory=set)
+    difference: Difference | None = None
+    false_guarantee: str | None = None
+    failing: Trial | None = None
+    """The first run that breaks an invariant."""
+
+
+class NearEdit:
+    """The runs of one protocol near an edit."""
+
+    def __init__(self, watcher: Watcher, first_seed: int) -> None:
+        self.watcher = watcher
+        self.tally = EditTally()
+        self._next_seed = first_seed
+        self._dice = Random(first_seed)  # noqa: S311 - it has to repeat
+        self._differing, self._others = _Places(self._dice), _Places(self._dice)
+
+    def play_round(self, most: int, workers: int) -> None:
+        """Play the next runs, up to the first that breaks an invariant, or an interrupt."""
+        trials = [self._draw() for _ in range(min(most, ROUND))]
+        ended: dict[int, Observation] = {}
+        counted = 0
+        with collector_paused():
+            for index, observation in map_in_workers(self.watcher.watch, trials, workers):
+                ended[index] = observation
+                while counted in ended:
+                    self._count(trials[counted], ended[counted])
+                    counted += 1
+                    if self.tally.failing is not None or REQUEST.is_made:
+                        return
+
+    def _draw(self) -> Trial:
+        dice, differing, others = self._dice, self._differing, self._others
+        if dice.random() >= FRESH:
+            if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):
+                return differing.draw()
+            if others.kinds:
+                return others.draw()
+        self._next_seed += 1
+        return Trial(self._next_seed - 1)
+
+    def _count(self, trial: Trial, seen: Observation) -> None:
+        tally = self.tally
+        tally.runs += 1
+        tally.mattered += seen.difference is not None
+        tally.taken |= seen.taken
+        tally.difference = tally.difference or seen.difference
+        tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
+        if seen.is_broken:
+            tally.failing = trial
+        elif len(trial.turns) < MOST_TURNS:
+            for place in seen.places:
+                places = self._differing if place.differs else self._others
+                places.add(trial._replace(history=seen.history), place)

@@ -1,0 +1,145 @@
+"""Loads a version of `reference` beside the imported one, which stays as it is.
+
+The copy has functions of its own, and shares the classes of the imported modules. So both take the
+same values, and their results can be compared.
+"""
+
+import ast
+import builtins
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from copy import deepcopy
+from importlib import import_module
+from importlib.util import resolve_name
+from types import ModuleType
+from typing import Any, TypeVar
+
+from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.edit_probes import DECIDE, NOTE
+
+PACKAGE = "malachi_model.reference"
+SHARE, MEMBER = "__share__", "__member__"
+Value = TypeVar("Value")
+
+
+def module_of(file: str) -> str:
+    """Return the name of the module in a file of `reference`, such as `target/store.py`."""
+    return f"{PACKAGE}.{file.removesuffix('.py').replace('/', '.')}"
+
+
+def probe_functions(taken: set[str]) -> dict[str, object]:
+    """Return the globals with which probed code adds the names of its probes to `taken`."""
+
+    def decide(value: Value, if_true: str, if_false: str) -> Value:
+        taken.add(if_true if value else if_false)
+        return value
+
+    return {NOTE: taken.add, DECIDE: decide}
+
+
+class RuleCopy:
+    """One version of the modules of `reference`. Each is loaded when it is first needed."""
+
+    def __init__(
+        self, trees: Mapping[str, ast.Module], methods: Collection[str], taken: set[str]
+    ) -> None:
+        """`methods` names those methods and properties of which the copy has to run its own."""
+        self.trees = trees
+        self._methods = methods
+        self._files = {module_of(file): file for file in trees}
+        self._modules: dict[str, ModuleType] = {}
+        self._own_classes: dict[type, type] = {}
+        self._builtins = {
+            **vars(builtins),
+            **probe_functions(taken),
+            "__import__": self._import,
+            "print": lambda *_values, **_options: None,  # the imported rule has printed it
+            SHARE: self._share,
+            MEMBER: self._member,
+        }
+
+    def counterpart(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return this version of a function of a module; one from elsewhere stays as it is.
+
+        If this version lacks the function or cannot be loaded, it is the call that raises.
+        """
+        if not getattr(function, "__module__", "").startswith(f"{PACKAGE}."):
+            return function
+        with suppress(Exception):
+            found: Callable[..., Any] = vars(self._module(function.__module__))[function.__name__]
+            return found
+
+        def missing(*_arguments: object, **_options: object) -> None:
+            raise LookupError(f"these rules have no {function.__name__} that can be loaded")
+
+        return missing
+
+    def _module(self, name: str) -> ModuleType:
+        if name not in self._modules:
+            module = ModuleType(name)
+            if (file := self._files.get(name)) is not None:
+                tree = _Sharing(self._methods).visit(deepcopy(self.trees[file]))
+                path = INSTALLED / "reference" / file
+                code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
+                vars(module)["__builtins__"] = self._builtins
+                exec(code, vars(module))  # noqa: S102 - the project's own rules
+            self._modules[name] = module
+        return self._modules[name]
+
+    def _import(
+        self,
+        name: str,
+        importer: Mapping[str, Any],
+        _locals: object = None,
+        names: Sequence[str] | None = None,
+        level: int = 0,
+    ) -> ModuleType:
+        """Do an `import` of the copy: what it takes from `reference` comes from the copy too."""
+        name = resolve_name("." * level + name, importer["__name__"].rpartition(".")[0])
+        if not f"{name}.".startswith(f"{PACKAGE}."):
+            return __import__(name, fromlist=names or ())
+        if not names:
+            raise ImportError(f"write `from {name} import ...`")
+        module = self._module(name)
+        for each in names:
+            if f"{name}.{each}" in self._files:
+                setattr(module, each, self._module(f"{name}.{each}"))
+        return module
+
+    def _share(self, own: type) -> type:
+        """Return the imported class in the place of the copy's, if there is one of that name."""
+        shared = own
+        with suppress(ImportError):
+            shared = getattr(import_module(own.__module__), own.__name__, own)
+        self._own_classes[shared] = own
+        return shared
+
+    def _member(self, value: object, name: str) -> object:
+        """Return an attribute of a value; a method or property is that of the copy's class."""
+        instance, kind = (None, value) if isinstance(value, type) else (value, type(value))
+        for base in kind.__mro__:
+            if base in self._own_classes:
+                own: Any = vars(self._own_classes[base]).get(name)
+                if callable(own) or isinstance(own, property | classmethod):
+                    return own.__get__(instance, kind)
+        return getattr(value, name)
+
+
+class _Sharing(ast.NodeTransformer):
+    """Makes a module use the imported classes, but its own versions of some methods."""
+
+    def __init__(self, methods: Collection[str]) -> None:
+        self._methods = methods
+
+    def visit_ClassDef(self, node: ast.ClassDef) -> ast.AST:
+        """Let the name of a class mean the shared one."""
+        node.decorator_list.insert(0, ast.Name(SHARE, ast.Load()))
+        return self.generic_visit(node)
+
+    def visit_Attribute(self, node: ast.Attribute) -> ast.AST:
+        """Look a method up in the copy."""
+        self.generic_visit(node)
+        if node.attr not in self._methods or not isinstance(node.ctx, ast.Load):
+            return node
+        call = ast.Call(ast.Name(MEMBER, ast.Load()), [node.value, ast.Constant(node.attr)], [])
+        return ast.copy_location(call, node)

@@ -1,0 +1,228 @@
+"""The edit of `reference` since its rules were recorded: what differs, and what that can affect."""
+
+import ast
+import re
+from collections.abc import Callable, Iterator, Mapping
+from copy import deepcopy
+from functools import cached_property
+from typing import NamedTuple
+
+from malachi_model.checker.support.bases import Base
+from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.support.edit_probes import Probe, Prober
+from malachi_model.checker.support.edits import Edit, edits_between
+from malachi_model.checker.support.recorded_rules import (
+    current_sources,
+    edited_files,
+    recorded_sources,
+)
+from malachi_model.checker.support.rule_copies import RuleCopy, module_of
+
+RECORD = Base(INSTALLED, "HEAD", "the rules were recorded")
+CLAUSE = re.compile(r"[A-Z]{3}-\d+")
+
+
+class Declaration(NamedTuple):
+    """An edited part of a class, such as a default, which both copies of the rules share."""
+
+    edit: Edit
+    before: str
+    after: str
+
+
+class _Version:
+    """The source of one version of the rules, and its definitions by their full names."""
+
+    def __init__(self, sources: Mapping[str, bytes]) -> None:
+        self.texts = {file: source.decode("utf-8-sig") for file, source in sources.items()}
+        self.definitions: dict[str, Definition] = {}
+        self._by_file: dict[str, dict[str, Definition]] = {}
+        for file, text in self.texts.items():
+            module = module_of(file)
+            own = self._by_file[file] = dict(definitions(parse_stripped(text, is_typed=False).body))
+            self.definitions |= {f"{module}.{name}": each for name, each in own.items()}
+        self.methods = {
+            f"{module_of(file)}.{name}": name.rpartition(".")[2]
+            for file, own in self._by_file.items()
+            for name, each in own.items()
+            if "." in name and isinstance(each.node, ast.FunctionDef)
+        }
+
+    def uses(self) -> Iterator[tuple[str, str]]:
+        """Yield the pairs of a definition and one that it may use."""
+        for file, own in self._by_file.items():
+            module = module_of(file)
+            for name, definition in own.items():
+                user = f"{module}.{name}"
+                if isinstance(definition.node, ast.ImportFrom):
+                    yield user, definition.declared
+                elif not isinstance(definition.node, ast.ClassDef):
+                    yield from ((user, used) for used in self._used_in(definition.node, module))
+                if "." in name and _is_shared(name, definition):
+                    yield user.rpartition(".")[0], user
+
+    def _used_in(self, definition: ast.stmt, module: str) -> Iterator[str]:
+        for node in ast.walk(definition):
+            if isinstance(node, ast.Name):
+                yield f"{module}.{node.id}"
+            elif isinstance(node, ast.Attribute):
+                # Types are not known here, so it may be any method of this name.
+                yield from (full for full, short in self.methods.items() if short == node.attr)
+                if isinstance(node.value, ast.Name) and (
+                    imported := self.definitions.get(f"{module}.{node.value.id}")
+                ):
+                    yield f"{imported.declared}.{node.attr}"
+
+
+def _is_shared(name: str, definition: Definition) -> bool:
+    """Whether a definition is part of a class, and no method that code calls by its name."""
+    if isinstance(definition.node, ast.FunctionDef):
+        return name.endswith("__")
+    return "." in name or isinstance(definition.node, ast.ClassDef)
+
+
+def _full_name(edit: Edit) -> str:
+    return f"{module_of(edit.path.removeprefix('reference/'))}.{edit.name}"
+
+
+class RuleEdit:
+    """The difference between two versions of the rules, with a probed copy of each."""
+
+    def __init__(self, recorded: Mapping[str, bytes], current: Mapping[str, bytes]) -> None:
+        self._old, self._new = _Version(recorded), _Version(current)
+        self.edits = list(self._edits())
+        self._users: dict[str, set[str]] = {}
+        for user, used in (*self._old.uses(), *self._new.uses()):
+            self._users.setdefault(used, set()).add(user)
+        self._affected = self._with_users({_full_name(each) for each in self.edits})
+        self.taken: set[str] = set()
+        """Both copies add the name of each probe that they pass."""
+        self.probes: list[Probe] = []
+        self.current = self._probed_copy(self._new, self._old)
+        self.recorded = self._probed_copy(self._old, self._new)
+
+    def affects(self, function: Callable[..., object]) -> bool:
+        """Whether a function of the reference is edited, or may use something that is."""
+        return f"{function.__module__}.{function.__qualname__}" in self._affected
+
+    @cached_property
+    def is_all_probed(self) -> bool:
+        """Whether a call that passes no probe has its recorded result, as no value is edited."""
+        return all(
+            isinstance(new.node, ast.FunctionDef) or _is_shared(edit.name, new)
+            for edit, _, new in self._replaced()
+        )
+
+    def declarations(self) -> list[Declaration]:
+        """Return the edits whose effect no comparison of the two copies can show."""
+        found = []
+        for edit in self.edits:
+            name = _full_name(edit)
+            old, new = self._old.definitions.get(name), self._new.definitions.get(name)
+            either, owner = old or new, name.rpartition(".")[0]
+            if either is None or not _is_shared(edit.name, either):
+                continue
+            if isinstance(either.node, ast.FunctionDef):
+                is_hidden = owner in self._old.definitions and owner in self._new.definitions
+            else:
+                # A new field at the end shows in the results of the steps that set it.
+                is_hidden = bool(old and new and not _only_gains_fields(old, new))
+            if is_hidden:
+                found.append(Declaration(edit, _text_of(old), _text_of(new)))
+        return found
+
+    def clauses(self) -> list[str]:
+        """Return the clauses that the edited functions cite, or else their nearest callers."""
+        cited = {
+            f"{module_of(file)}.{name}": CLAUSE.findall(ast.get_docstring(each.node) or "")
+            for version in (self._old, self._new)
+            for file, text in version.texts.items()
+            for name, each in definitions(ast.parse(text).body)
+            if isinstance(each.node, ast.FunctionDef)
+        }
+        edited = {_full_name(each) for each in self.edits}
+        citing = frozenset(name for name, clauses in cited.items() if clauses)
+        reached = self._with_users(edited & cited.keys() or edited, ends=citing)
+        found = {clause for name in reached & citing for clause in cited[name]}
+        return sorted(found, key=lambda clause: (clause[:3], int(clause[4:])))
+
+    def _edits(self) -> Iterator[Edit]:
+        for file in sorted({*self._old.texts, *self._new.texts}):
+            old, new = self._old.texts.get(file, ""), self._new.texts.get(file, "")
+            if old == new:
+                continue
+            path = f"reference/{file}"
+            found = {each.name: each for each in edits_between(path, old, new)}
+            yield from (each._replace(base=RECORD) for each in found.values())
+            for name, now in definitions(ast.parse(new).body):
+                was = self._old.definitions.get(f"{module_of(file)}.{name}")
+                is_import = isinstance(now.node, ast.Import | ast.ImportFrom)
+                if is_import and was and was.text != now.text:
+                    yield Edit(name, path, now.node.lineno, RECORD)
+
+    def _replaced(self) -> Iterator[tuple[Edit, Definition, Definition]]:
+        for edit in self.edits:
+            name = _full_name(edit)
+            if name in self._old.definitions and name in self._new.definitions:
+                yield edit, self._old.definitions[name], self._new.definitions[name]
+
+    def _with_users(self, names: set[str], ends: frozenset[str] = frozenset()) -> set[str]:
+        """Return some definitions with all that use them, but not through one of `ends`."""
+        found, waiting = set(names), list(names - ends)
+        while waiting:
+            users = self._users.get(waiting.pop(), set()) - found
+            found |= users
+            waiting += users - ends
+        return found
+
+    def _probed_copy(self, version: _Version, other: _Version) -> RuleCopy:
+        edited = {_full_name(each): each for each in self.edits}
+        trees = {file: ast.parse(text) for file, text in version.texts.items()}
+        for file, tree in trees.items():
+            for name, definition in definitions(tree.body):
+                full, node = f"{module_of(file)}.{name}", definition.node
+                if full not in self._affected or not isinstance(node, ast.FunctionDef):
+                    continue
+                # A cached result passes no probe.
+                node.decorator_list = [it for it in node.decorator_list if not _is_cache(it)]
+                if full in edited and not _is_shared(name, definition):
+                    self._add_probes(node, edited[full], version, other)
+        methods = {short for full, short in version.methods.items() if full in self._affected}
+        return RuleCopy(trees, methods, self.taken)
+
+    def _add_probes(
+        self, node: ast.FunctionDef, edit: Edit, version: _Version, other: _Version
+    ) -> None:
+        full, is_recorded = _full_name(edit), version is self._old
+        name = f"{'recorded' if is_recorded else 'current'} {full}"
+        call = Probe(name, None, edit.path, node.lineno, edit.name, "never called", is_recorded)
+        stripped, counterpart = version.definitions[full].node, other.definitions.get(full)
+        assert isinstance(stripped, ast.FunctionDef)
+        node.body = deepcopy(stripped.body)
+        self.probes += Prober(node, counterpart.node if counterpart else None, call).probes
+        ast.fix_missing_locations(node)
+
+
+def _is_cache(decorator: ast.expr) -> bool:
+    return ast.unparse(decorator).partition("(")[0].endswith("cache")
+
+
+def _only_gains_fields(old: Definition, new: Definition) -> bool:
+    is_class = isinstance(old.node, ast.ClassDef)
+    return is_class and new.declared.startswith(old.declared.removesuffix(")"))
+
+
+def _text_of(definition: Definition | None) -> str:
+    if definition is None:
+        return "nothing"
+    is_function = isinstance(definition.node, ast.FunctionDef)
+    return ast.unparse(definition.node) if is_function else definition.declared
+
+
+def rule_edit() -> RuleEdit | None:
+    """Return the edit since the rules were recorded. Comments, types and order do not count."""
+    if not edited_files():
+        return None
+    edit = RuleEdit(recorded_sources(), current_sources())
+    return edit if edit.edits else None
