@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.wire_codecs import Memoized
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")
@@ -48,24 +49,13 @@ class StepShrinker(Generic[Item]):
         """Remove and simplify steps in turn, until nothing changes or no trials are left."""
         while self.left > 0:
             before = steps
-            steps = self._simplify_steps(self._remove_steps(steps))
+            steps = self._simplify_steps(tuple(Shrinker(steps, self._try_steps).shrink()))
             if steps == before:
                 return steps
         return steps
 
-    def _remove_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Remove steps while the run still fails: long blocks first, then single steps."""
-        size = len(steps)
-        while size >= 1:
-            start, went = len(steps) - size, False
-            while start >= 0:
-                shorter = (*steps[:start], *steps[start + size :])
-                if shorter and self.still_fails(shorter):
-                    steps, went = shorter, True
-                start -= max(1, size)
-            if not (size == 1 and went):
-                size //= 2
-        return steps
+    def _try_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...] | None:
+        return steps if steps and self.still_fails(steps) else None
 
     def _simplify_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
         """Simplify each step as far as possible while the run still fails."""

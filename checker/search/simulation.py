@@ -30,6 +30,7 @@ from malachi_model.checker.search.traces import (
     trace_of_moves,
 )
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.shrinking import Shrinker
 
 Broken = Law | StepLaw | Accepting
 
@@ -139,24 +140,7 @@ class WalkShrinker:
         """Return a shorter run that breaks the same invariant, or this run without its cycles."""
         best = self._replay(run)
         assert best is not None, "a run that broke an invariant breaks it again"
-        size = max(1, len(best) // 2)
-        while size and self._moves_left > 0:
-            shorter = self._remove_moves(best, size)
-            if shorter is None:
-                size //= 2
-            else:
-                best, size = shorter, min(size, max(1, len(shorter) // 2))
-        return best
-
-    def _remove_moves(self, run: list[Choice], size: int) -> list[Choice] | None:
-        """Try to cut `size` consecutive moves from a run; return one that still fails, or None."""
-        for start in range(0, len(run), size):
-            shorter = self._replay([*run[:start], *run[start + size :]])
-            if shorter is not None and len(shorter) < len(run):
-                return shorter
-            if self._moves_left <= 0:
-                break
-        return None
+        return list(Shrinker(best, self._replay, lambda: self._moves_left > 0).shrink())
 
     def _replay(self, run: Sequence[Choice]) -> list[Choice] | None:
         """Replay a run until the invariant fails, skipping impossible moves and cycles.

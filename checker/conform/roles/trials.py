@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -25,11 +25,12 @@ from malachi_model.checker.model.network.drawing import Drawer
 from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
 from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, first_nodes
 from malachi_model.checker.model.network.player import BreachError, Player
-from malachi_model.checker.model.network.random_runs import Line, Run, stretch_sizes, take_loosely
+from malachi_model.checker.model.network.random_runs import Line, Run, take_loosely
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError
 from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.events import Start
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.store import BLANK, Store, blank
@@ -273,18 +274,19 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
     """Return a shorter run that breaks the same rule. Each candidate is played with the program."""
     layout, lines = failure.run.player.network.layout, failure.run.lines()
     deadline = time.monotonic() + SHRINKING_SECONDS
-    for size in stretch_sizes(len(lines)):
-        start = len(lines) - size
-        while start > -size and time.monotonic() < deadline:
-            trial = Trial(programs, layout, kills=failure.kills)
-            try:
-                _play_loosely(trial, layout, lines[: max(start, 0)] + lines[start + size :])
-            except ProgramError:
-                return failure  # What is found already says more, and each hang costs a timeout.
-            found = trial.failure
-            if found and found.rule == failure.rule and len(found.run.script) < len(lines):
-                failure, lines = found, found.run.lines()
-            start = min(start, len(lines)) - size
+
+    def attempt(fewer: Sequence[Line]) -> list[Line] | None:
+        nonlocal failure
+        trial = Trial(programs, layout, kills=failure.kills)
+        _play_loosely(trial, layout, fewer)
+        found = trial.failure
+        if found and found.rule == failure.rule and len(found.run.script) < len(failure.run.script):
+            failure = found
+            return found.run.lines()
+        return None
+
+    with suppress(ProgramError):  # What is found already says more, and each hang costs a timeout.
+        Shrinker(lines, attempt, lambda: time.monotonic() < deadline).shrink()
     return failure
 
 

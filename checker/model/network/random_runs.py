@@ -1,6 +1,6 @@
 """Plays the run of a seed, or a script of actions again, and shrinks a run that fails."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
@@ -11,6 +11,7 @@ from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.values import replace
 
@@ -106,22 +107,18 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     if failed.broken & service:
         lines = failed.lines()
     best, budget = failed, MOST_SHRINKING_STEPS
-    for size in stretch_sizes(len(lines)):
-        start = len(lines) - size
-        while start > -size and budget > 0:
-            run, kept = _play_loosely(failed.player, lines[: max(start, 0)] + lines[start + size :])
-            budget -= len(run.player.played) + 1
-            if run.broken & (keeping or failed.broken):
-                best, lines = run, kept
-            start = min(start, len(lines)) - size
+
+    def attempt(fewer: Sequence[Line]) -> list[Line] | None:
+        nonlocal best, budget
+        run, kept = _play_loosely(failed.player, fewer)
+        budget -= len(run.player.played) + 1
+        if not run.broken & (keeping or failed.broken):
+            return None
+        best = run
+        return kept
+
+    Shrinker(lines, attempt, lambda: budget > 0).shrink()
     return best
-
-
-def stretch_sizes(length: int) -> Iterator[int]:
-    """Yield the lengths of the stretches to remove. One removal can allow another, so 1 repeats."""
-    while (length := length // 2) > 1:
-        yield length
-    yield from (1, 2, 1, 1)
 
 
 def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Line]]:

@@ -19,7 +19,7 @@ from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
-from malachi_model.checker.model.sampling.shrinking import Shrinker, script_of
+from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, script_of
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
@@ -142,7 +142,9 @@ class ClusterSampler:
         failed = self.play(seed)
         broken = self.new_violations(failed)
         new_player = partial(self.new_player, seed)
-        shrinker = Shrinker(failed, new_player, lambda it: bool(self.new_violations(it) & broken))
+        shrinker = ScriptShrinker(
+            failed, new_player, lambda it: bool(self.new_violations(it) & broken)
+        )
         call_model_function(f"shrinking the run of seed {seed}", shrinker.shrink)
         return script_of(shrinker.smallest)
 

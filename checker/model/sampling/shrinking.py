@@ -10,13 +10,14 @@ from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered
 from malachi_model.checker.model.sampling.player import Played, Player
+from malachi_model.checker.support.shrinking import Shrinker
 
 Steps = Sequence[Played]
 MOST_TRIALS = 1_500
 SIMPLEST = Script(messages="apart")
 
 
-class Shrinker:
+class ScriptShrinker:
     """Keeps the smallest run so far that `fails`; `new_player` begins a run in a cluster."""
 
     def __init__(
@@ -33,8 +34,8 @@ class Shrinker:
         before = None
         while before != (size := _run_size(self.smallest)):
             before = size
-            for act in sorted({each.step.act for each in self.smallest.played}, reverse=True):
-                self._try_run([each for each in self.smallest.played if each.step.act != act])
+            acts = sorted({each.step.act for each in self.smallest.played})
+            Shrinker(acts, self._try_acts).remove_stretches(1)
             while any(
                 self._try_run(self.smallest.played, it)
                 for it in _simpler_clusters(self.smallest.script)
@@ -44,6 +45,10 @@ class Shrinker:
                 while any(map(self._try_run, _act_variants(self.smallest.played, act))):
                     pass
         return self.smallest
+
+    def _try_acts(self, acts: Sequence[int]) -> Sequence[int] | None:
+        steps = [each for each in self.smallest.played if each.step.act in acts]
+        return acts if self._try_run(steps) else None
 
     def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
         """Play a variant of the run, and keep it if it is simpler and fails. Return True if kept.
@@ -71,7 +76,7 @@ class Shrinker:
         return _is_possible(step, player)
 
 
-class PathShrinker(Shrinker):
+class PathShrinker(ScriptShrinker):
     """Shrinks a run that comes from a script, which may have acts that no state offers."""
 
     def _may_play(self, step: RunStep, player: Player) -> bool:

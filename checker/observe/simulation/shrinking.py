@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from malachi_model.checker.observe.simulation.schedule import Action, Schedule
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.spec.values import replace
 
 TRIALS = 400
@@ -29,7 +30,7 @@ class ScheduleShrinker:
             while any(map(self._keep_if_failing, simpler_settings(self.smallest))):
                 pass
             size = max(1, min(size // 2, len(self.smallest.actions) // 2))
-            self._remove_blocks(size)
+            Shrinker(self.smallest.actions, self._try_actions).remove_stretches(size)
             if size == 1 and len(self.smallest.actions) == len(before.actions):
                 self._remove_faults()
                 if self.smallest is before:
@@ -44,12 +45,9 @@ class ScheduleShrinker:
             self.smallest = schedule
         return self.smallest is schedule
 
-    def _remove_blocks(self, size: int) -> None:
-        """Remove each block of `size` actions without which the schedule still fails."""
-        for end in range(len(self.smallest.actions), 0, -size):
-            actions = self.smallest.actions
-            if rest := actions[: max(0, end - size)] + actions[end:]:
-                self._keep_if_failing(replace(self.smallest, actions=rest))
+    def _try_actions(self, actions: tuple[Action, ...]) -> tuple[Action, ...] | None:
+        is_kept = actions and self._keep_if_failing(replace(self.smallest, actions=actions))
+        return actions if is_kept else None
 
     def _remove_faults(self) -> None:
         """Remove faults from each action, as long as the schedule still fails."""

@@ -12,6 +12,7 @@ from itertools import takewhile, zip_longest
 from typing import Any
 
 from malachi_model.checker.conform.mismatches import format_truncated
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.checker.tools.compare.culprits import FunctionCall, find_cause, record_calls
 from malachi_model.checker.tools.compare.results import (
@@ -265,13 +266,20 @@ class Suites:
         if not still_differs(steps):
             return found
         steps = next(steps[:end] for end in range(1, len(steps) + 1) if still_differs(steps[:end]))
-        for at in reversed(range(len(steps) - 1)):
-            fewer = steps[:at] + steps[at + 1 :]
-            if getattr(steps[at], "op", "") != "open" and still_differs(fewer):
-                steps = fewer
+        last, openings = steps[-1], _count_openings(steps[:-1])
+
+        def attempt(fewer: Steps) -> Steps | None:
+            is_kept = _count_openings(fewer) == openings and still_differs((*fewer, last))
+            return fewer if is_kept else None
+
+        steps = (*Shrinker(steps[:-1], attempt).remove_stretches(1), last)
         return replace(
             self._replay_difference(side, scenario, steps, found.kind), scenarios=found.scenarios
         )
+
+
+def _count_openings(steps: Steps) -> int:
+    return sum(getattr(step, "op", "") == "open" for step in steps)
 
 
 def calls_to_divergence(old: Conversation, new: Conversation) -> list[Message]:

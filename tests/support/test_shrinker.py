@@ -1,0 +1,39 @@
+"""The shrinker that all kinds of runs share."""
+
+from random import Random
+
+import pytest
+
+from malachi_model.checker.support.shrinking import Shrinker
+
+
+def shrunk(steps, fails):
+    return list(Shrinker(steps, lambda fewer: fewer if fails(fewer) else None).shrink())
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_exactly_the_needed_steps_stay_in_their_order(seed):
+    dice = Random(seed)
+    steps = range(dice.randrange(5, 200))
+    needed = set(dice.sample(steps, dice.randrange(5)))
+
+    assert shrunk(steps, needed.issubset) == sorted(needed)
+
+
+def test_each_removal_may_allow_the_next():
+    def fails(steps):  # only the first step of the last failing run can go
+        is_next = steps == last[0][1:] and 9 in steps
+        if is_next:
+            last[0] = steps
+        return is_next
+
+    last = [tuple(range(10))]
+
+    assert shrunk(last[0], fails) == [9]
+
+
+def test_nothing_is_tried_once_the_budget_is_used_up():
+    tried = []
+
+    assert Shrinker(range(40), tried.append, lambda: len(tried) < 3).shrink() == range(40)
+    assert len(tried) == 3
