@@ -18,6 +18,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.output import complain, write_file
+from malachi_model.checker.support.wording import step_lines
 from malachi_model.spec.clauses import clauses
 
 if TYPE_CHECKING:
@@ -46,13 +47,11 @@ def _trace_lines(
 ) -> Iterator[str]:
     """Yield each step with its messages and changes, and then the invariant that breaks."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
-    width = len(str(len(trace.moves)))
-    for number, (step, (before, after)) in enumerate(zip(steps, pairwise(states), strict=True), 1):
-        if trace.loop == number - 1:
-            yield "And for ever:"
-        yield f"{number:>{width}}. {step.label}"
-        for line in (*step.lines(), *(diff_lines(before, after) or unchanged)):
-            yield f"{'':>{width}}    {line}"
+    details = [
+        [f"  {line}" for line in (*step.lines(), *(diff_lines(before, after) or unchanged))]
+        for step, (before, after) in zip(steps, pairwise(states), strict=True)
+    ]
+    yield from step_lines([step.label for step in steps], details, loop=trace.loop)
     if trace.remark:
         yield trace.remark
     where = "This breaks" if trace.moves else "The initial state breaks"

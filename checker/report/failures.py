@@ -14,7 +14,7 @@ from malachi_model.checker.report.known_causes import explaining_hole
 from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.differences import diff_lines
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, step_lines
 from malachi_model.spec.clauses import clauses
 
 WIDTH = 100
@@ -59,12 +59,12 @@ def counterexample_lines(
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
     if is_abridged:
         changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
-    for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1):
-        if trace.loop == number - 1:
-            lines.append("And for ever:")
-        label = _plain_label(step.label) if scope.script and scope.script.steps else step.label
-        own = effect if effect and effect.step == number else None
-        lines += [f"{number:>2}. {label}", *_step_lines(step, said, own)]
+    labels = [_plain_label(step.label) if scope.is_one_run else step.label for step in steps]
+    details = [
+        _detail_lines(step, said, effect if effect and effect.step == number else None)
+        for number, (step, said) in enumerate(zip(steps, changed, strict=True), 1)
+    ]
+    lines += step_lines(labels, details, loop=trace.loop, width=2)
     return [*lines, *filter(None, [trace.remark])], is_abridged
 
 
@@ -75,19 +75,19 @@ def _plain_label(label: str) -> str:
     return label[found.end() :].replace(" at once", "", 1)
 
 
-def _step_lines(step: ShownStep, changes: Sequence[str], effect: Effect | None) -> Iterator[str]:
+def _detail_lines(step: ShownStep, changes: Sequence[str], effect: Effect | None) -> Iterator[str]:
     """Yield the lines below a step's label. `effect` is given if it is the first that differs."""
     if effect is None or not effect.act:
-        yield from (f"      {it}" for it in (*step.lines(), *changes))
-        yield from [f"    ^ {_difference(effect, 'step')}"] if effect else ()
+        yield from (f"  {it}" for it in (*step.lines(), *changes))
+        yield from [f"^ {_difference(effect, 'step')}"] if effect else ()
         return
     earlier = [each for each in step.acts if each.place <= effect.act]
     later = tuple(step.acts[len(earlier) :])
     if not any(each.place == effect.act for each in earlier):  # it has failed to do anything
         earlier.append(ShownStep(effect.act_words))
-    yield from (f"      {it}" for it in ShownStep("", acts=tuple(earlier)).lines())
-    yield f"      ^ {_difference(effect, 'act')}"
-    yield from (f"      {it}" for it in (*replace(step, messages=(), acts=later).lines(), *changes))
+    yield from (f"  {it}" for it in ShownStep("", acts=tuple(earlier)).lines())
+    yield f"  ^ {_difference(effect, 'act')}"
+    yield from (f"  {it}" for it in (*replace(step, messages=(), acts=later).lines(), *changes))
 
 
 def _difference(effect: Effect, what: str) -> str:

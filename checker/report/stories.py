@@ -26,10 +26,10 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.support.wording import FOREVER, step_lines
 
 UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec)."
 
-FOREVER = "And for ever:"
 
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
 
@@ -146,12 +146,11 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
         return
     yield f"{told.words}:"
     yield from (line for each in told.legend for line in wrap_text(each, WIDTH))
-    for number, (phrase, rows) in enumerate(told.steps, 1):
-        if told.loop == number - 1:
-            yield FOREVER
-        yield f"{number}. {phrase}"
-        yield from (f"     {line}" for line in told.message_lines(number))
-        yield from change_lines(rows)
+    details = [
+        [f"  {line}" for line in (*told.message_lines(number), *change_lines(rows))]
+        for number, (_, rows) in enumerate(told.steps, 1)
+    ]
+    yield from step_lines([phrase for phrase, _ in told.steps], details, loop=told.loop, width=1)
     if told.remark:
         yield told.remark
     yield f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
@@ -176,11 +175,11 @@ def wrap_text(text: str, width: int) -> list[str]:
 def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
     """Yield the aligned lines of a table of the fields that a step changed."""
     if not rows:
-        yield "     nothing changes"
+        yield "nothing changes"
         return
     place, before = (max(len(row[at]) for row in rows) for at in (0, 1))
     for row in rows:
-        yield f"     {row.place:<{place}}  {row.before:<{before}}  ->  {row.after}"
+        yield f"{row.place:<{place}}  {row.before:<{before}}  ->  {row.after}"
 
 
 def markdown(found: Explanation, told: DisplayedRun) -> str:

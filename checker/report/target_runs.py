@@ -6,6 +6,7 @@ from pathlib import Path
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.support.wording import step_lines
 
 
 def script_lines(run: Run) -> list[str]:
@@ -13,12 +14,16 @@ def script_lines(run: Run) -> list[str]:
     return [wording.line_text(line, message) for line, message in run.lines()]
 
 
+def run_lines(run: Run) -> Iterator[str]:
+    """Yield the cluster, and the steps of a run."""
+    yield wording.layout_text(run.player.network.layout)
+    yield from step_lines(script_lines(run))
+
+
 def counterexample_lines(run: Run) -> Iterator[str]:
     """Yield the cluster, the steps of a run, and then the harm."""
-    player = run.player
-    yield wording.layout_text(player.network.layout)
-    yield from wording.numbered(script_lines(run))
-    yield from wording.harm_lines(player.played, player.breaches)
+    yield from run_lines(run)
+    yield from wording.harm_lines(run.player.played, run.player.breaches)
 
 
 def counterexample_json(run: Run) -> dict[str, object]:

@@ -1,10 +1,12 @@
 """Helpers for messages: counts with plural nouns, and suggestions for misspelt names."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from unicodedata import category
 
+FOREVER = "And for ever:"
+"""The line before the steps of a counterexample that repeat."""
 FEW = 12
 """If a misspelt name resembles none, all known names are listed if there are at most this many."""
 LONG = 4
@@ -142,3 +144,23 @@ def is_safe_to_print(letter: str) -> bool:
     This accepts more than `str.isprintable`, because some spaces, emoji and scripts need it.
     """
     return letter.isprintable() or letter in JOINERS or category(letter) == "Zs"
+
+
+def step_lines(
+    labels: Sequence[str],
+    details: Sequence[Iterable[str]] = (),
+    *,
+    loop: int | None = None,
+    width: int | None = None,
+) -> Iterator[str]:
+    """Yield the numbered steps of a run as plain text, each with its `details` below it.
+
+    The steps from the index `loop` on repeat for ever. `width` is that of the numbers.
+    """
+    width = width or len(str(len(labels)))
+    for index, label in enumerate(labels):
+        if index == loop:
+            yield FOREVER
+        yield f"{index + 1:>{width}}. {label}"
+        if details:
+            yield from (f"{'':{width}}  {line}" for line in details[index])

@@ -30,6 +30,7 @@ from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError
 from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.report.target_runs import run_lines
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.events import Start
 from malachi_model.reference.target.messages import Sends
@@ -130,8 +131,7 @@ class Failure:
 
     def lines(self) -> Iterator[str]:
         """Yield the cluster, the steps and the harm."""
-        yield wording.layout_text(self.run.player.network.layout)
-        yield from wording.numbered([wording.line_text(*line) for line in self.run.lines()])
+        yield from run_lines(self.run)
         yield self.title
         yield from (f"  {each}" for each in self.details)
 

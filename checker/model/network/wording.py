@@ -17,7 +17,7 @@ from malachi_model.checker.model.network.truth import (
     request_name,
     segment_name,
 )
-from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.support.wording import counted, printable, step_lines
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import (
     Address,
@@ -309,12 +309,6 @@ def _policy_phrases(policy: Policy) -> Iterator[str]:
         yield f"a retention of {counted(policy.retention.max_bytes, 'byte')}"
 
 
-def numbered(lines: Sequence[str]) -> Iterator[str]:
-    """Yield lines with their numbers, from 1."""
-    width = len(str(len(lines)))
-    return (f"{number:>{width}}. {line}" for number, line in enumerate(lines, 1))
-
-
 def answers_of(played: Played) -> list[str]:
     """Return the answers that a step sends to clients. They are judged when they leave."""
     return [
@@ -326,7 +320,7 @@ def answers_of(played: Played) -> list[str]:
 
 def run_lines(played: Sequence[Played], breaches: Sequence[Breach] = ()) -> Iterator[str]:
     """Yield a numbered line for each step of a run, and then the harm."""
-    yield from numbered([step_text(each) for each in played])
+    yield from step_lines([step_text(each) for each in played])
     yield from harm_lines(played, breaches)
 
 
