@@ -1,0 +1,177 @@
+"""One node in the covering search: the set of states that it can be in, and how that set moves on.
+
+A step is *quiet* if no judge sees it and it sends nothing new. Nobody can tell whether a node has
+taken a quiet step, so its set has both states. Every other step is a *move*.
+"""
+
+from collections.abc import Callable, Hashable
+from typing import Any, NamedTuple
+
+from malachi_model.checker.search.covering.system import Bits, EndlessError, Phase, System, members
+
+MOST_IN_A_ROW = 32
+"""How many steps a node may need to get from a set to another state, on the same messages."""
+MOST_IN_A_SET = 20_000
+MOST_IN_AN_INBOX = 150
+
+Steps = dict[Bits, Bits]
+"""For each label, the states to which a step with that label leads."""
+
+
+class Attention:
+    """The signals that can make a step a move, in one phase."""
+
+    def __init__(self, system: System, phase: Phase, *, is_wide: bool) -> None:
+        self.signals, self.phase, self.is_wide = system.signals, phase, is_wide
+        self._loud: Bits = 0
+        self._count = 0
+
+    def loud(self) -> Bits:
+        """Return the notes that are seen and the messages that bind, of all that are known."""
+        values = self.signals.values
+        while self._count < len(values):
+            bit, value = 1 << self._count, values[self._count]
+            if bit & self.signals.notes:
+                is_loud = self.phase.is_seen(value)
+            else:
+                is_loud = not self.is_wide or self.phase.is_binding(value)
+            if is_loud:
+                self._loud |= bit
+            self._count += 1
+        return self._loud
+
+
+class Settled(NamedTuple):
+    """A node that has done all that takes no choice away from it."""
+
+    states: Bits
+    sends: Bits
+    moves: tuple[tuple[Bits, Bits], ...]
+    """The label of each move, with the states to which it leads."""
+
+
+class NodeSets:
+    """Computes on sets of one node's states. It asks the system once for each state and event."""
+
+    def __init__(self, system: System, name: Hashable, watch: Callable[[], None]) -> None:
+        self.system, self.name = system, name
+        self.watch = watch
+        """Is called now and then, and may raise to end the search."""
+        self.states: list[Any] = [system.first_states[name]]
+        self.calls = 0
+        self._numbers = {self.states[0]: 0}
+        self.emitted: Bits = 0
+        """The union of the labels of its steps so far."""
+        self._steps: dict[int, dict[int, tuple[int, Bits]]] = {}
+        self._images: dict[Bits, dict[int, tuple[tuple[Bits, Bits], ...]]] = {}
+        self._all_steps: dict[tuple[Bits, Bits], Steps] = {}
+        self._settled: dict[tuple[Bits, Bits, Bits], Settled] = {}
+        self._inboxes: dict[Bits, tuple[int, ...]] = {}
+
+    def step(self, state: int, event: int) -> tuple[int, Bits]:
+        """Return the state after an event, and the label of that step."""
+        known = self._steps.setdefault(event, {})
+        if state not in known:
+            before = self.states[state]
+            after, label = self.system.step(self.name, before, self.system.signals.values[event])
+            number = state if after is before else self._numbers.setdefault(after, len(self.states))
+            if number == len(self.states):
+                self.states.append(after)
+            self.emitted |= label
+            self.calls += 1
+            known[state] = number, label
+        return known[state]
+
+    def settle(self, states: Bits, inbox: Bits, sent: Bits, attention: Attention) -> Settled:
+        """Take all quiet steps, and all moves after which the node can still be in each state."""
+        found = self._settled.get((states, inbox, attention.loud() & self.emitted & ~sent))
+        if found is None:
+            found = self._settle(states, inbox, sent, attention)
+            # The steps may have brought new signals, which belong in the key.
+            self._settled[states, inbox, attention.loud() & self.emitted & ~sent] = found
+        return found
+
+    def _settle(self, states: Bits, inbox: Bits, sent: Bits, attention: Attention) -> Settled:
+        signals, sends = self.system.signals, 0
+        while True:
+            states, quiet_sends = self._closure(states, inbox, ~(sent | sends), attention)
+            sends |= quiet_sends & ~signals.notes
+            steps = self._steps_from(states, inbox)
+            loud = attention.loud()
+            moves = _moves_among(steps, loud & ~(sent | sends), signals.notes & ~loud)
+            free = 0
+            for label, targets in moves:
+                if not label & signals.notes and self._can_return(
+                    targets, states, inbox, attention
+                ):
+                    free |= label
+            if not free:
+                return Settled(states, sends, moves)
+            sends |= free
+
+    def _can_return(self, start: Bits, states: Bits, inbox: Bits, attention: Attention) -> bool:
+        """Whether steps that no judge sees lead from `start` to each of `states`."""
+        return not (states & ~start and states & ~self._closure(start, inbox, None, attention)[0])
+
+    def _closure(
+        self, states: Bits, inbox: Bits, unsent: Bits | None, attention: Attention
+    ) -> tuple[Bits, Bits]:
+        """Return where quiet steps lead, and their labels. Without `unsent`, all counts as sent."""
+        labels, newest = 0, states
+        for _ in range(MOST_IN_A_ROW):
+            steps = self._steps_from(newest, inbox)
+            loud = attention.loud() & (self.system.signals.notes if unsent is None else unsent)
+            reached = 0
+            for label, targets in steps.items():
+                if not label & loud:
+                    labels |= label
+                    reached |= targets
+            newest = reached & ~states
+            if not newest:
+                return states, labels
+            states |= newest
+            if states.bit_count() > MOST_IN_A_SET:
+                break
+        raise EndlessError(self.name, [self.states[each] for each in members(states)])
+
+    def _steps_from(self, states: Bits, inbox: Bits) -> Steps:
+        steps = self._all_steps.get((states, inbox))
+        if steps is None:
+            steps, images = {}, self._images.setdefault(states, {})
+            events = self._events_in(inbox)
+            if missing := [event for event in events if event not in images]:
+                self.watch()
+                listed = list(members(states))
+                images.update((event, self._image(listed, event)) for event in missing)
+            for event in events:
+                for label, targets in images[event]:
+                    steps[label] = steps.get(label, 0) | targets
+            self._all_steps[states, inbox] = steps
+        return steps
+
+    def _image(self, states: list[int], event: int) -> tuple[tuple[Bits, Bits], ...]:
+        steps: Steps = {}
+        known = self._steps.setdefault(event, {})
+        for state in states:
+            target, label = known.get(state) or self.step(state, event)
+            if label or target != state:
+                steps[label] = steps.get(label, 0) | 1 << target
+        return tuple(steps.items())
+
+    def _events_in(self, inbox: Bits) -> tuple[int, ...]:
+        if inbox not in self._inboxes:
+            events = tuple(members(inbox))
+            if len(events) > MOST_IN_AN_INBOX:
+                raise EndlessError(self.name, [self.system.signals.values[it] for it in events])
+            self._inboxes[inbox] = events
+        return self._inboxes[inbox]
+
+
+def _moves_among(steps: Steps, news: Bits, unseen: Bits) -> tuple[tuple[Bits, Bits], ...]:
+    """Return the steps that have `news`. Those with the same news are one move."""
+    moves: dict[Bits, tuple[Bits, Bits]] = {}
+    for label, targets in steps.items():
+        if told := label & news:
+            labels, reached = moves.get(told, (0, 0))
+            moves[told] = labels | label & ~unseen, reached | targets
+    return tuple(moves.values())

@@ -1,0 +1,192 @@
+"""The loop of the covering search.
+
+A state has a ghost, the messages sent so far, and a set of states for each node. It stands for
+every combination of these node states. It *covers* a state with the same ghost whose messages and
+sets are all within its own: it can do whatever that one can, so that one is dropped.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import count
+from operator import or_
+from random import Random
+from typing import NamedTuple
+
+from malachi_model.checker.search.covering.node_sets import Attention, NodeSets
+from malachi_model.checker.search.covering.system import Bits, Ghosts, Phase, System
+
+
+class Move(NamedTuple):
+    """A step of one node that a judge sees, or that sends something new."""
+
+    place: int
+    """The index of the node."""
+    label: Bits
+    targets: Bits
+
+
+@dataclass(slots=True, eq=False)
+class State:
+    """A state of the search, and how it was reached."""
+
+    ghost: int
+    sent: Bits
+    sets: tuple[Bits, ...]
+    parent: "State | None" = None
+    move: Move | None = None
+    depth: int = 0
+    is_covered: bool = False
+
+    def path(self) -> list["State"]:
+        """Return the states from the first to this one."""
+        path = [self]
+        while (parent := path[-1].parent) is not None:
+            path.append(parent)
+        return path[::-1]
+
+
+class Turn(NamedTuple):
+    """One node's part in settling a state."""
+
+    node: Hashable
+    before: Bits
+    """Its states until then; none if it is stateless."""
+    inbox: Bits
+    news: Bits
+
+
+def node_sets(system: System, watch: Callable[[], None] = lambda: None) -> list[NodeSets]:
+    """Return the tables of a system's nodes, which any number of graphs can share."""
+    return [NodeSets(system, name, watch) for name in system.first_states]
+
+
+class Graph:
+    """The states and moves of a system. A wide graph also has some that cannot happen."""
+
+    def __init__(
+        self, system: System, nodes: Sequence[NodeSets], ghosts: Ghosts, *, is_wide: bool = False
+    ) -> None:
+        self.system, self.nodes, self.ghosts, self.is_wide = system, nodes, ghosts, is_wide
+        self._attentions: dict[Phase, Attention] = {}
+        self._contexts: dict[int, tuple[Bits, Attention]] = {}
+
+    def context(self, ghost: int) -> tuple[Bits, Attention]:
+        """Return the events that a ghost offers, and the signals that matter under it."""
+        if ghost not in self._contexts:
+            offers, phase, _ = self.ghosts.outlook(ghost)
+            attention = Attention(self.system, phase, is_wide=self.is_wide)
+            self._contexts[ghost] = offers, self._attentions.setdefault(phase, attention)
+        return self._contexts[ghost]
+
+    def first(self) -> State:
+        """Return the first state, which is not settled yet."""
+        return State(0, self.system.first_events, (1,) * len(self.nodes))
+
+    def moves(self, state: State) -> list[Move]:
+        """Return the moves of a settled state."""
+        offers, attention = self.context(state.ghost)
+        events, events_for = state.sent | offers, self.system.signals.events_for
+        return [
+            Move(place, label, targets)
+            for place, node in enumerate(self.nodes)
+            for label, targets in node.settle(
+                state.sets[place], events & events_for[node.name], state.sent, attention
+            ).moves
+        ]
+
+    def after(self, state: State, move: Move) -> State:
+        """Return the state right after a move, which is not settled yet."""
+        place, label, targets = move
+        note = label & self.system.signals.notes
+        ghost = self.ghosts.after(state.ghost, note.bit_length() - 1) if note else state.ghost
+        sets = (*state.sets[:place], targets, *state.sets[place + 1 :])
+        return State(ghost, state.sent | label ^ note, sets, state, move, state.depth + 1)
+
+    def settle(self, state: State, turns: list[Turn] | None = None) -> State:
+        """Let the nodes settle in turn, until none has news. This changes `state`."""
+        offers, attention = self.context(state.ghost)
+        events_for = self.system.signals.events_for
+        sent, sets = state.sent, list(state.sets)
+        settled_on: dict[int, tuple[Bits, Bits]] = {}
+        before = None
+        while sent != before:
+            before = sent
+            for place, node in enumerate(self.nodes):
+                inbox = (sent | offers) & events_for[node.name]
+                if (inbox, sent & node.emitted) != settled_on.get(place):
+                    states, sends, _ = node.settle(sets[place], inbox, sent, attention)
+                    if turns is not None:
+                        turns.append(Turn(node.name, sets[place], inbox, sends & ~sent))
+                    sets[place] = states
+                    sent |= sends
+                    settled_on[place] = inbox, sent & node.emitted
+            for name, stateless in self.system.stateless.items():
+                inbox = sent & events_for[name]
+                sends = stateless.sends(inbox)
+                if turns is not None:
+                    turns.append(Turn(name, 0, inbox, sends & ~sent))
+                sent |= sends
+        state.sent, state.sets = sent, tuple(sets)
+        return state
+
+    def random_path(self, random: Random, most_moves: int) -> list[State]:
+        """Return the states of one run of random moves."""
+        state = self.settle(self.first())
+        while state.depth < most_moves and (moves := self.moves(state)):
+            state = self.settle(self.after(state, random.choice(moves)))
+        return state.path()
+
+
+class Search:
+    """Visits states until each state of a graph is covered by a visited one.
+
+    With `along`, it keeps to these ghosts, and tries to get to the last of them first.
+    """
+
+    def __init__(self, graph: Graph, along: Sequence[int] | None = None) -> None:
+        self.graph = graph
+        self.states = self.transitions = self.depth = 0
+        self.queue: list[tuple[int, int, State]] = []
+        self._along = None if along is None else {ghost: at for at, ghost in enumerate(along)}
+        self._kept: defaultdict[int, list[State]] = defaultdict(list)
+        self._order = count()
+
+    def __iter__(self) -> Iterator[State]:
+        """Yield each state before its moves are tried."""
+        graph = self.graph
+        self._add(graph.first())
+        while self.queue:
+            state = heappop(self.queue)[-1]
+            if state.is_covered:
+                continue
+            self.states += 1
+            self.depth = max(self.depth, state.depth)
+            yield state
+            for move in graph.moves(state):
+                self.transitions += 1
+                after = graph.after(state, move)
+                if self._along is None or after.ghost in self._along:
+                    self._add(after)
+
+    def _add(self, state: State) -> None:
+        kept, sent = self._kept[state.ghost], state.sent
+        for other in reversed(kept):
+            if other.sent & sent == sent and _are_within(state.sets, other.sets):
+                return
+        sent = self.graph.settle(state).sent
+        for other in [each for each in kept if each.sent | sent == sent]:
+            if _are_within(other.sets, state.sets):
+                other.is_covered = True
+                kept.remove(other)
+        kept.append(state)
+        if self._along is None:
+            rank = self.graph.ghosts.outlook(state.ghost).rank
+        else:
+            rank = -self._along[state.ghost]
+        heappush(self.queue, (rank, next(self._order), state))
+
+
+def _are_within(smaller: tuple[Bits, ...], larger: tuple[Bits, ...]) -> bool:
+    return tuple(map(or_, smaller, larger)) == larger

@@ -1,0 +1,156 @@
+"""The covering search against a plain one, on seeded random nodes that know nothing of brokers."""
+
+from itertools import product
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from malachi_model.checker.search.covering.search import Graph, Search, node_sets
+from malachi_model.checker.search.covering.system import EndlessError, Outlook, Signals, members
+from malachi_model.checker.search.covering.witnesses import witness
+
+NODES, STATES, WORDS, GHOSTS, NOTES = range(3), range(5), range(4), range(4), range(3)
+RELAY, OFFER = "relay", "offer"
+SEEDS = [
+    range(40),
+    pytest.param(range(40, 400), marks=pytest.mark.slow),
+    pytest.param(range(400, 10_000), marks=pytest.mark.long),
+]
+
+
+class ToyPhase(NamedTuple):
+    seen: frozenset
+    binding: frozenset
+
+    def is_seen(self, note):
+        return note in self.seen
+
+    def is_binding(self, event):
+        return event in self.binding
+
+
+class Toy:
+    """Three nodes and a ghost with random tables, and a relay that answers one pair of words."""
+
+    def __init__(self, seed):
+        random = Random(seed)
+        self.pair = [(RELAY, 0), (RELAY, 1)]
+        events = [*product(NODES, WORDS), *self.pair]
+        self.relayed = random.choice(events)
+        self.table = {}
+        for node, state, word in product(NODES, STATES, [*WORDS, OFFER]):
+            if random.random() < 0.6:
+                target = random.choice(STATES if random.random() < 0.2 else STATES[state:])
+                sends = random.sample(events, random.choice([0, 0, 1, 1, 2]))
+                note = random.choice(NOTES) if random.random() < 0.2 else None
+                self.table[state, (node, word)] = target, sends, OFFER if word == OFFER else note
+        self.next_ghost = {
+            (ghost, note): random.choice([ghost, *GHOSTS])
+            for ghost, note in product(GHOSTS, [*NOTES, OFFER])
+        }
+        self.offered = [(random.choice(NODES), OFFER) for _ in GHOSTS]
+        self.binding = [frozenset(random.sample(events, 7)) for _ in GHOSTS]
+        given = random.sample(events, 3)
+        self.start = 0, (0, 0, 0), frozenset(given)
+        self.signals = Signals()
+        self.first_states = dict.fromkeys(NODES, 0)
+        self.stateless = {RELAY: self}
+        self.first_events = self.bits(given)
+
+    def bits(self, events):
+        return sum(self.signals.event(event[0], event) for event in events)
+
+    def step(self, _node, state, event):
+        target, sends, note = self.table.get((state, event), (state, (), None))
+        return target, self.bits(sends) | (0 if note is None else self.signals.note(note))
+
+    def sends(self, inbox):
+        return self.bits([self.relayed]) if inbox == self.bits(self.pair) else 0
+
+    def way_to(self, inbox, _wanted):
+        return inbox, [RELAY]
+
+    def after(self, ghost, note):
+        return self.next_ghost[ghost, self.signals.values[note]]
+
+    def outlook(self, ghost):
+        seen = {OFFER, *(note for note in NOTES if self.next_ghost[ghost, note] != ghost)}
+        phase = ToyPhase(frozenset(seen), self.binding[ghost])
+        return Outlook(self.bits([self.offered[ghost]]), phase, ghost)
+
+    def plain_steps(self, whole):
+        """Return the state after each event that is possible, without any reduction."""
+        ghost, states, sent = whole
+        steps = {RELAY: (ghost, states, sent | {self.relayed})} if sent >= {*self.pair} else {}
+        for event in {*sent, self.offered[ghost]} - {*self.pair}:
+            node = event[0]
+            target, sends, note = self.table.get((states[node], event), (states[node], (), None))
+            after = (*states[:node], target, *states[node + 1 :])
+            steps[event] = self.next_ghost.get((ghost, note), ghost), after, sent | {*sends}
+        return steps
+
+
+def reached_plainly(toy):
+    seen, queue = {toy.start}, [toy.start]
+    for whole in queue:
+        new = {*toy.plain_steps(whole).values()} - seen
+        seen |= new
+        queue += new
+    return {(ghost, states) for ghost, states, _ in seen}
+
+
+def values_of(graph, numbers):
+    return tuple(node.states[number] for node, number in zip(graph.nodes, numbers, strict=True))
+
+
+def reached(graph):
+    return {
+        (state.ghost, values_of(graph, numbers))
+        for state in Search(graph)
+        for numbers in product(*map(members, state.sets))
+    }
+
+
+@pytest.mark.parametrize("seeds", SEEDS, ids=str)
+def test_the_exact_search_reaches_what_the_plain_one_does_and_the_wide_one_no_less(seeds):
+    wider = 0
+    for seed in seeds:
+        toy = Toy(seed)
+        expected, nodes = reached_plainly(toy), node_sets(toy)
+        wide = reached(Graph(toy, nodes, toy, is_wide=True))
+        assert wide >= expected, seed
+        assert reached(Graph(toy, nodes, toy)) == expected, seed
+        wider += wide != expected
+    assert wider > len(seeds) // 10
+
+
+@pytest.mark.parametrize("seeds", SEEDS, ids=str)
+def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
+    for seed in seeds:
+        toy, random = Toy(seed), Random(seed)
+        graph = Graph(toy, node_sets(toy), toy)
+        for state in Search(graph):
+            chosen = [random.choice([*members(each)]) for each in state.sets]
+            whole = toy.start
+            for event in witness(graph, state, dict(enumerate(chosen)), state.sent):
+                whole = toy.plain_steps(whole)[event]
+            assert whole[:2] == (state.ghost, values_of(graph, chosen)), seed
+            assert not state.sent & ~toy.bits(whole[2]), seed
+
+
+class CountsArrivals(Toy):
+    def step(self, _node, state, _event):
+        return state + 1, 0
+
+
+class CountsHops(Toy):
+    def step(self, node, state, event):
+        return state, self.bits([((node + 1) % 3, (event[1],))])
+
+
+@pytest.mark.parametrize("kind", [CountsArrivals, CountsHops])
+def test_a_counter_without_a_bound_ends_the_search(kind):
+    toy = kind(0)
+    with pytest.raises(EndlessError):
+        list(Search(Graph(toy, node_sets(toy), toy)))
