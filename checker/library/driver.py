@@ -36,7 +36,7 @@ class Driver:
     """A network with clients. It knows no rule of the protocol."""
 
     def __init__(self, layout: Layout, roles: Roles, seed: int, *, is_judged: bool) -> None:
-        self.network = Network(layout, roles)
+        self.network = Network(layout, roles, remembers=False)
         self.dice = Random(seed)  # noqa: S311 - it has to repeat
         self.judge = Judge(self.network) if is_judged else None
         self.steps: deque[Played] = deque(maxlen=REMEMBERED_STEPS)

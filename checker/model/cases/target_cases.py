@@ -122,7 +122,7 @@ def roles_of(case: TargetCase) -> Roles:
 # Playing.
 
 
-def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR0911 - one case for each step
+def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR0911, PLR0912 - one case for each step
     """Say why a step cannot be taken now, or return None if it can."""
     network = player.network
     match step:
@@ -139,6 +139,10 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return f"{request_name(request)} is too low: this client's next number is {following}"
         case _ if network.is_possible(step):
             return None
+        case actions.Deliver(is_old=True):
+            return f"{message_id_text(step.id)} has not been sent"
+        case actions.Restart(dead) | actions.LoseDisk(dead) if dead in network.dead:
+            return f"{dead} has died for good"
         case actions.Deliver() | actions.Drop():
             ids = [message_id_text(each) for each in network.in_flight]
             listed = ", ".join(ids[:SHOWN]) + (", and more" if len(ids) > SHOWN else "")
@@ -224,6 +228,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
         for name, harm in player.breaches
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
+    notes += (f"the known fault {name}: {it.harm}" for name, it in player.known.items())
     notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))
     return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes))
 

@@ -40,6 +40,8 @@ class Deliver:
     id: MessageId
     is_repeated: bool = False
     """Whether a duplicate stays in flight."""
+    is_old: bool = False
+    """Whether it is a further duplicate of any earlier message. What is in flight stays so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,8 @@ class Stop:
     """A node crashes. It keeps what is durable."""
 
     node: Address
+    is_final: bool = False
+    """Whether it dies for good. The disk of such a broker is lost."""
 
 
 @dataclass(frozen=True, slots=True)

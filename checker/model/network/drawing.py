@@ -1,17 +1,16 @@
-"""Draws the steps of a random run: phases with faults, and service after each of them."""
+"""Draws a random run one message at a time: phases with faults, and service after each."""
 
 import heapq
 import itertools
+from collections.abc import Callable
 
 from malachi_model.checker.model.network.actions import (
     Action,
     Ask,
-    DamageCopy,
     Deliver,
     Drop,
     Elapse,
     Fire,
-    LoseDisk,
     MessageId,
     Restart,
     SetClock,
@@ -20,10 +19,11 @@ from malachi_model.checker.model.network.actions import (
 from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import CLIENTS, MOST_MESSAGES, Serve, Service
+from malachi_model.checker.model.network.victims import Victims
 from malachi_model.checker.model.network.workload import Workload
 from malachi_model.reference.target.messages import Message, Operate, Operation, Unavailable
 from malachi_model.reference.target.values import Address, RequestId
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker
 
 LONG = 150
 """How many steps a late message, a pause or a partition can last."""
@@ -67,9 +67,8 @@ class Drawer:
         self._held_until: dict[Address | tuple[Address, Address], int] = {}
         """The nodes that are paused and the links that are cut, and until which step."""
         self._restarts: dict[Address, int] = {}
-        self._dead: set[Broker] = set()
         self._suspected: dict[Broker, int] = {}
-        self._last_victim: Broker | None = None
+        self._victims = Victims(dice, player, is_reckless=mix.is_reckless)
 
     def play(self) -> None:
         """Play the run. Raises BreachError at its first breach."""
@@ -103,7 +102,15 @@ class Drawer:
     def _serve(self, busy_rounds: int) -> None:
         dice, mix = self.dice, self.mix
         keeps_writing, cuts = dice.chance(0.2), dice.chance(0.25) and self.cuts_links
-        plan = Serve(dice.getrandbits(32), mix.names, mix.kinds, busy_rounds, keeps_writing, cuts)
+        plan = Serve(
+            dice.getrandbits(32),
+            mix.names,
+            mix.kinds,
+            busy_rounds,
+            keeps_writing,
+            cuts,
+            demands_causes=False,
+        )
         self.script.append(plan)
         self.was_due = Service(self.player, plan).play()
 
@@ -120,7 +127,7 @@ class Drawer:
             self._restart_due()
             draw = dice.random()
             if count == loss_at:
-                self._lose_disk()
+                self._lose(self._victims.lost_disk)
             elif draw < FAULTING and mix.faults:
                 self._fault(dice.choice(mix.faults))
                 self._probe()
@@ -138,7 +145,7 @@ class Drawer:
                 self._do(Stop(dice.choice(nodes)))
 
     def _restart_all(self) -> None:
-        for node in sorted(self.network.stopped - self._dead):
+        for node in sorted(self.network.stopped - self.network.dead):
             self._do(Restart(node))
         self._restarts.clear()
 
@@ -271,17 +278,17 @@ class Drawer:
 
     def _fault(self, kind: str) -> None:
         dice, nodes = self.dice, list(self.network.nodes)
-        node = self._victim() if dice.chance(0.5) else dice.choice(nodes)
+        node = self._victims.broker() if dice.chance(0.5) else dice.choice(nodes)
         until = self._step + dice.randrange(10, LONG)
         match kind:
             case "crash":
                 self._crash(nodes if dice.chance(0.1) else [node])
             case "disk":
-                self._lose_disk()
+                self._lose(self._victims.lost_disk)
             case "damage":
-                self._damage()
+                self._lose(self._victims.damage)
             case "death":
-                self._kill()
+                self._lose(self._victims.death)
             case "pause":
                 self._held_until[node] = until
             case "partition":
@@ -289,7 +296,7 @@ class Drawer:
                 links = [link for other in nodes for link in ((node, other), (other, node))]
                 self._held_until.update((link, until) for link in links if dice.chance(0.6))
             case "suspicion":
-                self._suspected[self._victim()] = until
+                self._suspected[self._victims.broker()] = until
             case _:
                 self._do(SetClock(node, dice.randint(-200, 200)))
 
@@ -299,55 +306,8 @@ class Drawer:
                 self._do(Stop(node))
                 self._restarts[node] = self._step + self.dice.choice((1, 1, 20, 80))
 
-    def _victim(self) -> Broker:
-        """Draw a broker. Faults often hit the same one again."""
-        if self._last_victim is None or self.dice.chance(0.7):
-            self._last_victim = self._new_victim()
-        return self._last_victim
-
-    def _new_victim(self) -> Broker:
-        """Draw a broker, and more often one that a segment lists as its primary or at all."""
-        segments = list(self.player.truth.listed())
-        if not segments or self.dice.chance(0.2):
-            return self.dice.choice(self.layout.brokers)
-        segment = segments[-1] if self.dice.chance(0.6) else self.dice.choice(segments)
-        return self.dice.choice((segment.primary, *segment.replicas)).broker
-
-    def _lose_disk(self) -> None:
-        broker = self._victim()
-        if broker not in self._dead and self._is_survivable(broker):
+    def _lose(self, draw_loss: Callable[[Broker], Action | None]) -> None:
+        broker = self._victims.broker()
+        if (loss := draw_loss(broker)) is not None:
             self._restarts.pop(broker, None)
-            self._do(LoseDisk(broker))
-
-    def _kill(self) -> None:
-        broker = self._victim()
-        if broker not in self.network.stopped and self._is_survivable(broker):
-            self._dead.add(broker)
-            self._do(Stop(broker))
-
-    def _damage(self) -> None:
-        broker = self._victim()
-        copies = sorted(self.network.store_of(broker).copies)
-        if copies and broker not in self.network.stopped:
-            segment_id = copies[-1] if self.dice.chance(0.5) else self.dice.choice(copies)
-            if self._is_survivable(broker, segment_id):
-                self._do(DamageCopy(broker, segment_id))
-
-    def _is_survivable(self, broker: Broker, only: SegmentId | None = None) -> bool:
-        """Whether fewer than half of each segment's copies are lost if a broker loses its own."""
-        truth, replicas = self.player.truth, self.layout.settings.replicas
-        if self.mix.is_reckless:
-            return True
-        if 2 * len(self._dead | {broker}) >= replicas:
-            return False
-        for segment in truth.listed():
-            if only is None or only == segment.id:
-                lost = sum(
-                    disk.broker == broker
-                    or disk.broker in self._dead
-                    or truth.copy_on(disk, segment) is None
-                    for disk in segment.replicas
-                )
-                if 2 * lost >= replicas:
-                    return False
-        return True
+            self._do(loss)

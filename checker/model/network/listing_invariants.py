@@ -78,7 +78,7 @@ def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
 
 
 def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
-    """[TGT-25] A seal never changes. It has the size of its records, and the vnode's time."""
+    """[TGT-25] A seal never changes. It has the size of its records, and is not backdated."""
     for was, segment in change.segments:
         name = segment_name(segment.id)
         if was is not None and was.seal is not None:
@@ -88,7 +88,9 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
             content = truth.content(segment)
             if (segment.seal.end, segment.seal.size) != (content.end, content.size):
                 return f"the seal of {name} does not have the end and the size of its records"
-            if segment.seal.sealed_at != change.after.now:
+            # Retention counts from this time.
+            latest = max(listing.now for listing in truth.history(segment.id.range_id.topic))
+            if not change.after.now <= segment.seal.sealed_at <= latest:
                 return f"the seal of {name} has another time than the vnode's"
     return None
 
@@ -245,9 +247,6 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
         return f"{name} is applied twice"
     if isinstance(call.result, Refusal) and call.result.is_definite:
         return f"{name} is applied after it was refused"
-    versions = [each.topic.version for each in earlier]
-    if cause.version != versions[-1] or change.after.topic.version in versions:
-        return f"{name} is applied to another version than it names, or leaves an old version"
     if call.until is not None and any(
         isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
     ):

@@ -5,11 +5,13 @@ one part of the protocol, and hold back a few kinds of messages of that part.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import TypeVar
 
+from malachi_model.checker.model.network.new_settings import with_new_settings_drawn
 from malachi_model.checker.model.network.nodes import Layout, OldTopic
+from malachi_model.checker.model.network.service import LEAST_PATIENCE, LEAST_TIMEOUT
 from malachi_model.checker.model.network.workload import KINDS
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Disk, Policy, Settings
@@ -164,6 +166,23 @@ def draw_layout(dice: Dice, focus: Focus) -> Layout:
         coordinators=("c1", "c2")[: dice.choice((1, 2))],
         topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(0.25) else (first,),
     )
+
+
+def widened(dice: Dice, layout: Layout) -> Layout:
+    """Return a cluster that often has more spares, longer segments, and the default timeouts."""
+    settings = layout.settings
+    if dice.chance(0.25):
+        spare = Broker(f"b{len(layout.brokers) + 1}")
+        attributes = settings.attributes.set(spare, Map(rack=dice.choice("abc")))
+        disks = (*settings.first_disks, Disk(spare, 0))
+        settings = replace(settings, first_disks=disks, attributes=attributes)
+    if dice.chance(0.4):
+        settings = replace(settings, segment_max_bytes=dice.choice((600, 1 << 20)))
+    if dice.chance(0.6):
+        patience = max(settings.patience, LEAST_PATIENCE)
+        settings = replace(settings, patience=patience, timeout=LEAST_TIMEOUT)
+    # With dice of their own, so that a new setting leaves the rest of a seed's run as it was.
+    return replace(layout, settings=with_new_settings_drawn(Dice(dice.random()), settings))
 
 
 def _draw_age(dice: Dice) -> int:

@@ -1,11 +1,19 @@
 """Plays the run of a seed, or a script of actions again, and shrinks a run that fails."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Drop, MessageId
 from malachi_model.checker.model.network.drawing import Drawer
-from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
+from malachi_model.checker.model.network.episodes import Episodes
+from malachi_model.checker.model.network.mixes import (
+    FOCUSES,
+    NAMES,
+    Dice,
+    draw_layout,
+    draw_mix,
+    widened,
+)
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.role_errors import playing
@@ -20,6 +28,8 @@ _CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
 
+SHARE_OF_FINE_RUNS = 0.4
+"""These are drawn one message at a time, and the others in episodes."""
 
 Line = tuple[Action | Serve, Message | None]
 """A line of a script, with the message that it delivered or lost in the original run."""
@@ -39,9 +49,14 @@ class Run:
         """The names of the invariants that its last step breaks."""
         return frozenset(breach.invariant for breach in self.player.breaches)
 
+    @property
+    def known(self) -> frozenset[str]:
+        """The names of the known faults that it has met. They are not among the `broken`."""
+        return frozenset(self.player.known)
+
     def lines(self) -> list[Line]:
         """Return the script, with the message that each line delivered or lost."""
-        sent = dict(envelope for each in self.player.played for envelope in each.sent)
+        sent = self.player.network.sent
         return [
             (line, sent[line.id] if isinstance(line, Deliver | Drop) else None)
             for line in self.script
@@ -52,12 +67,31 @@ def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     """Draw and play the run of a seed, up to its first breach."""
     dice = Dice(seed)
     focus = dice.choice(FOCUSES)
-    layout = draw_layout(dice, focus)
+    layout = widened(dice, draw_layout(dice, focus))
     player, who = Player(layout, roles), f"the random run of seed {seed}"
-    drawer = Drawer(dice, player, draw_mix(dice, focus, layout), cuts_links=True)
+    mix = draw_mix(dice, focus, layout)
+    is_fine = dice.chance(SHARE_OF_FINE_RUNS)
+    drawer = Drawer(dice, player, mix, cuts_links=True) if is_fine else Episodes(dice, player, mix)
     with playing(player, who):
         drawer.play()
     return Run(player, tuple(drawer.script), drawer.was_due)
+
+
+def go_on(layout: Layout, actions: Sequence[Action], seed: int, roles: Roles = Roles()) -> Run:
+    """Play the beginning of a run, and draw another end: more faults, and then service."""
+    dice, player = Dice(seed), Player(layout, roles)
+    episodes = Episodes(dice, player, draw_mix(dice, dice.choice(FOCUSES), layout))
+    with playing(player, f"a run that goes on with seed {seed}"):
+        episodes.go_on(actions)
+    return Run(player, tuple(episodes.script), episodes.was_due)
+
+
+def serve_after(
+    layout: Layout, actions: Sequence[Action], roles: Roles = Roles(), seed: int = 0
+) -> Run:
+    """Play some actions, end the faults, and demand service if it is due."""
+    names = tuple(topic.name for topic in layout.topics) or NAMES[:1]
+    return play_script(layout, [*actions, Serve(seed, names, demands_causes=False)], roles)
 
 
 def with_messages_judged(run: Run) -> Run:
@@ -140,21 +174,24 @@ def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> Non
             continue
         action: Action | None = line
         if isinstance(line, Deliver | Drop):
-            found = _most_like(player, line.id, message)
+            is_old = isinstance(line, Deliver) and line.is_old
+            among = player.network.sent if is_old else player.network.in_flight
+            found = _most_like(among, line.id, message)
             action = None if found is None else replace(line, id=found)
         if action is not None and player.network.is_possible(action):
             kept.append((action, message))
             player.do(action)
 
 
-def _most_like(player: Player, wanted: MessageId, message: Message | None) -> MessageId | None:
-    """Find the message in flight that takes the place of one in the original run."""
-    in_flight = player.network.in_flight
+def _most_like(
+    among: Mapping[MessageId, Message], wanted: MessageId, message: Message | None
+) -> MessageId | None:
+    """Find the message that takes the place of one in the original run."""
     request = getattr(message, "request", None)
     alike = [
         each
-        for each, other in in_flight.items()
+        for each, other in among.items()
         if each[:3] == wanted[:3] and getattr(other, "request", None) == request
     ]
-    same = [each for each in alike if in_flight[each] == message]
+    same = [each for each in alike if among[each] == message]
     return next(iter(same or alike[-1:]), None)

@@ -1,26 +1,37 @@
 """The phase after the last fault, in which service is due.
 
 In a round, every timer fires, and then all messages arrive, in any order. Suspicion and clocks are
-right. Stopped nodes stay stopped. A phase may also cut off a primary that nobody suspects.
+right. Stopped nodes stay stopped. A phase may also cut off a primary that nobody suspects,
+or limit what the links carry.
+
+The deadlines leave room for the chapter's free choices: a design that asks one replica after the
+other, or heals one segment in a tick, is slower and keeps every promise.
 """
 
+from collections import Counter
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from random import Random
+from typing import TypeVar
 
 from malachi_model.checker.model.network.actions import Deliver, Drop, Elapse, Fire, SetClock
 from malachi_model.checker.model.network.judge import breaches_of
+from malachi_model.checker.model.network.known_faults import known_fault_in
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service_invariants import (
     BACKLOG_INVARIANTS,
     Answered,
     Backlog,
+    Starved,
     every_valid_request_succeeds,
-    is_service_due,
     no_segment_is_closed_without_a_cause,
+    repeated_consumes_make_progress,
 )
-from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.truth import Breach, Call, Truth
 from malachi_model.checker.model.network.workload import Workload
-from malachi_model.reference.target.messages import Consume, Operation, Result
+from malachi_model.reference.target.messages import Consume, Operation, Result, Unavailable
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import (
     START,
@@ -29,15 +40,22 @@ from malachi_model.spec.vocabulary import (
     Page,
     Placement,
     RangeId,
+    SegmentId,
     TopicName,
 )
 
 _CACHE_IGNORES = ("Random",)  # its draws follow from the seed
 
 RECOVERY_ROUNDS = 3
-"""A request that is made this many rounds after the last fault has to succeed, within its round."""
+"""A request that is made this many rounds after the last fault has to succeed."""
+TRIES = 3
+"""How often a client makes a request that has waited for a tick, and ended as unavailable."""
+LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
+"""With lower settings, a frontend may give a request up before it has tried each way."""
 BACKLOG_ROUNDS = 20
-"""After so many more, healing, retention and the sweep have to be done with what was there."""
+"""Until they are done, healing, retention and the sweep never stand still for so many rounds."""
+LEAST_CAPACITY = 4
+"""Consumers make progress if each link carries so many messages in a tick."""
 MOST_MESSAGES = 20_000
 """A round with more messages is taken for one that never ends."""
 ROUND_MS = 10
@@ -45,6 +63,8 @@ SHARE_OF_STORES = 0.7
 """How often a primary is cut off from the other stores, and not from the frontend."""
 CLIENTS = ("p1", "p2", "p3")
 WRITER, READER = "writer", "reader"
+
+Due = TypeVar("Due", bound=Answered | Backlog | Starved)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +81,14 @@ class Serve:
     """Whether a producer writes in each later round too."""
     cuts_off_a_primary: bool = False
     """Whether a frontend then has to get past a primary that runs, and whose links stay cut."""
+    limits_links: bool = False
+    """Whether a consumer then has to make progress on links of the least capacity."""
+    demands_causes: bool = True
+    """Whether each seal needs a cause, if the run has no faults. A needless seal is no harm."""
+
+
+class KnownFaultError(Exception):
+    """Ends the demands of a phase that has met a known fault."""
 
 
 class Service:
@@ -78,6 +106,11 @@ class Service:
         self.dead = frozenset(layout.brokers) & stopped
         self.frontends = [each for each in layout.frontends if each not in stopped]
         self.is_due = False
+        self.slow_rounds = 0
+        """For how many rounds requests have waited, on links that were neither cut nor limited."""
+        settings = layout.settings
+        self._is_patient = settings.patience >= LEAST_PATIENCE and settings.timeout >= LEAST_TIMEOUT
+        self._is_demanding = False
         self._cut: set[tuple[Address, Address]] = set()
         """The links that lose every message, each as its sender and its receiver."""
 
@@ -87,26 +120,48 @@ class Service:
         for node, skew in sorted(self.network.skews.items()):
             if skew:
                 self.player.do(SetClock(node, 0))
+        # A broker that is still stopped counts as one that dies now.
+        losses = self.player.losses
+        forfeited = losses.forfeited | losses.forfeited_without(self.dead)
         for _ in range(0 if is_faultless else RECOVERY_ROUNDS):
             self._round(self._writes())
-        self.is_due = self._is_control_plane_up() and is_service_due(self.truth, self.live)
+        self.is_due = self._is_control_plane_up() and self._are_brokers_enough(forfeited, self.dead)
         if self.is_due:
-            for _ in range(self.plan.busy_rounds):
-                self._round(CLIENTS * 2 if is_faultless else CLIENTS)
-            self._work_off_backlog()
-            if self.plan.cuts_off_a_primary and not is_faultless:
-                self._get_past_a_primary()
-        if self.frontends:
-            self._read_everything()
-        if is_faultless:
+            with suppress(KnownFaultError):
+                self._demand_service(is_faultless=is_faultless)
+        if self.frontends and not self._is_demanding:
+            self._read_everything()  # for the promises of safety
+        if is_faultless and self.plan.demands_causes:
             self._demand_causes_of_seals()
         return self.is_due
+
+    def _demand_service(self, *, is_faultless: bool) -> None:
+        self._is_demanding = True
+        for _ in range(self.plan.busy_rounds):
+            self._round(CLIENTS * 2 if is_faultless else CLIENTS)
+        self._work_off_backlog()
+        if self.plan.cuts_off_a_primary and not is_faultless:
+            self._get_past_a_primary()
+        self._read_everything()
+        if self.plan.limits_links and self._is_patient:
+            for range_id in self._last_ranges():
+                self._read_on_limited_links(range_id)
+
+    def _are_brokers_enough(self, forfeited: set[SegmentId], down: frozenset[Broker]) -> bool:
+        """Whether a majority of a new segment runs, and each forfeited one is gone or healed."""
+        losses = self.player.losses
+        return len(self.live - down) >= losses.majority and all(
+            losses.has_majority(segment, down)
+            for segment in self.truth.listed()
+            if segment.id in forfeited
+        )
 
     def _demand_causes_of_seals(self) -> None:
         checks = [no_segment_is_closed_without_a_cause]
         for name in sorted(self.truth.listings):
             for segment in self.truth.segments_ever(name):
-                self._demand(list(breaches_of(checks, self.truth, segment)))
+                for breach in breaches_of(checks, self.truth, segment):
+                    self.player.fail(breach)
 
     def _is_control_plane_up(self) -> bool:
         layout, stopped = self.network.layout, self.network.stopped
@@ -118,28 +173,47 @@ class Service:
     def _writes(self) -> tuple[str, ...]:
         return (WRITER,) if self.plan.keeps_writing and self.frontends else ()
 
-    def _round(self, clients: tuple[str, ...]) -> None:
-        """Fire all timers. While the messages arrive, each of these clients makes a request."""
-        player, network = self.player, self.network
+    # Rounds.
+
+    def _round(self, clients: tuple[str, ...], *, is_overdue: bool = False) -> None:
+        """Fire the timers. While the messages arrive, each of these clients makes a request."""
+        player = self.player
         player.do(Elapse(ROUND_MS))
-        for node in network.nodes:
-            # A store's timer does nothing.
-            if node not in network.stopped and node not in self.live:
-                player.do(Fire(node, self.dead))
-        asked: list[RequestId] = []
+        # Most designs need no timer at a store, so those fire only when somebody has to wait.
+        self._fire(node for node in self.network.nodes if is_overdue or node not in self.live)
+        asked: dict[Address, tuple[RequestId, Address]] = {}
+        begun = self.slow_rounds
         for client in clients:
             self._deliver(self.dice.randrange(12))
-            if any(each.client == client and not self._result(each) for each in asked):
-                self._deliver()
+            if client in asked:
+                if self._result(asked[client][0]) is None:
+                    self._deliver()
+                self._demand_success(*asked[client], has_waited=self.slow_rounds > begun)
             request = player.next_request(client)
             if client == WRITER:
                 operation: Operation = self.workload.produce(request, self.plan.names[0])
             else:
                 operation = self.workload.draw(request)
-            asked.append(player.ask(client, self.dice.choice(self.frontends), operation))
+            frontend = self.dice.choice(self.frontends)
+            asked[client] = player.ask(client, frontend, operation), frontend
         self._deliver()
-        for request in asked:
-            self._demand_success(request)
+        for request, frontend in asked.values():
+            self._demand_success(request, frontend, has_waited=self.slow_rounds > begun)
+
+    def _slow_round(self) -> None:
+        self.slow_rounds += 1
+        self._round((), is_overdue=True)
+
+    def _lone_round(self, frontend: Address, deliver: Callable[[], None]) -> None:
+        """Play a round in which no coordinator helps a frontend, or gets in its way."""
+        self.player.do(Elapse(ROUND_MS))
+        self._fire([frontend, *sorted(self.live)])
+        deliver()
+
+    def _fire(self, nodes: Iterable[Address]) -> None:
+        for node in nodes:
+            if node not in self.network.stopped:
+                self.player.do(Fire(node, self.dead))
 
     def _deliver(self, count: int | None = None) -> None:
         """Let some messages arrive in a random order, or all until none is left."""
@@ -154,18 +228,65 @@ class Service:
             harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
             self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
 
+    def _deliver_within_capacity(self) -> None:
+        """Let each link carry its oldest messages, as many as it can in one tick."""
+        carried: Counter[tuple[Address, Address]] = Counter()
+        while True:
+            in_flight = self.network.in_flight
+            free = (each for each in in_flight if carried[each.sender, each.to] < LEAST_CAPACITY)
+            if (chosen := next(free, None)) is None:
+                return
+            carried[chosen.sender, chosen.to] += 1
+            self.player.do(Deliver(chosen))
+
+    # Requests.
+
     def _result(self, request: RequestId) -> Result | None:
         return self.truth.calls[request].result
 
-    def _demand_success(self, request: RequestId) -> None:
-        """Demand that a request has succeeded within the round in which it was made."""
-        if self.is_due:
-            answered = Answered(self.truth.calls[request], self.live)
-            self._demand(list(breaches_of([every_valid_request_succeeds], self.truth, answered)))
+    def _demand_success(
+        self, request: RequestId, frontend: Address, *, has_waited: bool = False
+    ) -> Result | None:
+        """Demand that a request succeeds, if service is due. Return the result of its last try."""
+        if not self._is_demanding:
+            return self._result(request)
+        call = self.truth.calls[request]
+        if call.result is None or has_waited:
+            call = self._last_try(request, frontend, self._slow_round)
+            if isinstance(call.result, Unavailable) and not self._is_patient:
+                return call.result
+        self._demand([every_valid_request_succeeds], Answered(call, self.live))
+        return call.result
 
-    def _demand(self, breaches: list[Breach]) -> None:
-        if breaches:
-            self.player.fail(*breaches)
+    def _last_try(self, request: RequestId, frontend: Address, wait: Callable[[], None]) -> Call:
+        """Let a client wait for its answer and try again, and return the call that it ends with."""
+        # A frontend may count only the ticks in which a request has passed no record.
+        records = sum(len(span.records) for span in self.truth.written.values())
+        for tries in range(1, TRIES + 1):
+            for _ in range(self.truth.settings.timeout + BACKLOG_ROUNDS + records):
+                if self._result(request) is not None:
+                    break
+                wait()
+            call = self.truth.calls[request]
+            if tries == TRIES or not isinstance(call.result, Unavailable):
+                break
+            request = self.player.ask(request.client, frontend, call.operation)
+        return call
+
+    def _demand(
+        self, invariants: Iterable[Callable[[Truth, Due], str | None]], subject: Due
+    ) -> None:
+        """Judge some promises. Raises BreachError, or KnownFaultError."""
+        breaches = list(breaches_of(invariants, self.truth, subject))
+        if not breaches:
+            return
+        if (fault := known_fault_in(self.player, subject)) is not None:
+            self.player.known.setdefault(fault, breaches[0])
+            self._is_demanding, self._cut = False, set()
+            raise KnownFaultError
+        self.player.fail(*breaches)
+
+    # The work of coordinators.
 
     def _work_off_backlog(self) -> None:
         """Play rounds until the coordinators are done with the segments that there are now."""
@@ -174,16 +295,38 @@ class Service:
             each.id for name in truth.listings for each in truth.segments_ever(name)
         )
         backlog = Backlog(segments, self.live, self.network.now)
-        for _ in range(BACKLOG_ROUNDS):
-            if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
-                return
-            self._round(self._writes())
-        self._demand(list(breaches_of(BACKLOG_INVARIANTS, truth, backlog)))
+        seen: set[object] = set()
+        idle = 0
+        while next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is not None:
+            facts = self._facts_about(segments)
+            idle = idle + 1 if facts <= seen else 0
+            seen |= facts
+            if idle == BACKLOG_ROUNDS:
+                self._demand(BACKLOG_INVARIANTS, backlog)
+            self._round(self._writes(), is_overdue=idle > 1)
+
+    def _facts_about(self, segments: frozenset[SegmentId]) -> set[object]:
+        """Return how far the work on some segments is. Only a new fact is progress.
+
+        So a copy that moves to and fro is none, and neither is a head that grows.
+        """
+        facts: set[object] = set()
+        for segment_id in segments:
+            segment = self.truth.topic(segment_id.range_id.topic).segment(segment_id)
+            if segment is not None and segment.seal is None:
+                continue
+            facts.update((segment_id, disk) for disk in (segment.replicas if segment else [None]))
+            for broker, store in self.truth.stores.items():
+                if (copy := store.copies.get(segment_id)) is not None:
+                    facts.add((segment_id, broker, copy.status, copy.span.end))
+        return facts
+
+    # Links that stay cut, or carry little.
 
     def _get_past_a_primary(self) -> None:
         """Cut links of a head's primary, and demand that a frontend serves requests all the same.
 
-        No failure detector sees such a fault, so only the frontend's own timer fires.
+        No failure detector sees such a fault, so the frontend has to help itself.
         """
         player, dice, settings = self.player, self.dice, self.truth.settings
         if settings.timeout <= settings.patience:
@@ -192,9 +335,12 @@ class Service:
         produce = self.workload.produce(player.next_request(WRITER), self.plan.names[0])
         placed = self._ask_patiently(frontend, produce, self.live)
         head = self.truth.log(placed.range_id).head if isinstance(placed, Placement) else None
-        if head is None or not is_service_due(self.truth, self.live - {head.primary.broker}):
+        if head is None:
             return
         primary = head.primary.broker
+        down = self.dead | {primary}
+        if not self._are_brokers_enough(player.losses.forfeited_without(down), down):
+            return
         others = sorted(self.live - {primary}) if dice.random() < SHARE_OF_STORES else [frontend]
         outward: set[tuple[Address, Address]] = {(primary, each) for each in others}
         inward = {(receiver, sender) for sender, receiver in outward}
@@ -207,24 +353,44 @@ class Service:
     def _ask_patiently(
         self, frontend: Address, operation: Operation, live: frozenset[Broker]
     ) -> Result | None:
-        """Demand that a request succeeds after at most `patience` ticks of its frontend."""
+        """Demand that a request succeeds which is alone in the cluster."""
         request = self.player.ask(WRITER, frontend, operation)
         self._deliver()
-        for _ in range(self.truth.settings.patience):
-            if self._result(request) is None:
-                self.player.do(Fire(frontend, self.dead))
-                self._deliver()
-        answered = Answered(self.truth.calls[request], live)
-        self._demand(list(breaches_of([every_valid_request_succeeds], self.truth, answered)))
-        return self._result(request)
+        call = self._last_try(request, frontend, partial(self._lone_round, frontend, self._deliver))
+        if self._is_patient or not isinstance(call.result, Unavailable):
+            self._demand([every_valid_request_succeeds], Answered(call, live))
+        return call.result
 
-    def _read_everything(self) -> None:
-        """Let a new consumer read each range that has no successor, until it has caught up."""
+    def _read_on_limited_links(self, range_id: RangeId) -> None:
+        """Demand that a consumer gets the first pages of a range, with one record in each."""
+        cursor: ConsumeCursor = START
+        frontend = self.dice.choice(self.frontends)
+        wait = partial(self._lone_round, frontend, self._deliver_within_capacity)
+        for _ in range(2):
+            request = self.player.ask(READER, frontend, Consume(range_id, cursor, 1))
+            self._deliver_within_capacity()
+            call = self._last_try(request, frontend, wait)
+            self._demand([repeated_consumes_make_progress], Starved(call, LEAST_CAPACITY))
+            self._deliver()
+            if not isinstance(call.result, Page) or not call.result.records:
+                return
+            cursor = call.result.cursor
+
+    # Reading.
+
+    def _last_ranges(self) -> list[RangeId]:
+        """Return the ranges that have no successor."""
+        found = []
         for name in sorted(self.truth.listings):
             ranges = self.truth.topic(name).metadata.ranges
             ancestors = {parent for block in ranges.values() for parent in block.parents}
-            for range_id in sorted(set(ranges) - ancestors):
-                self._read(range_id)
+            found += sorted(set(ranges) - ancestors)
+        return found
+
+    def _read_everything(self) -> None:
+        """Let a new consumer read each stream, until it has caught up."""
+        for range_id in self._last_ranges():
+            self._read(range_id)
 
     def _read(self, range_id: RangeId) -> None:
         cursor: ConsumeCursor = START
@@ -232,8 +398,7 @@ class Service:
         while True:
             request = self.player.ask(READER, frontend, Consume(range_id, cursor, 1000))
             self._deliver()
-            self._demand_success(request)
-            page = self._result(request)
+            page = self._demand_success(request, frontend)
             if not isinstance(page, Page) or not page.records:
                 return
             cursor = page.cursor

@@ -29,14 +29,11 @@ class Answered(NamedTuple):
     live: frozenset[Broker]
 
 
-def is_service_due(truth: Truth, live: frozenset[Broker]) -> bool:
-    """Whether a majority of each replica set is sound and connected, also of each future one."""
-    majority = truth.settings.replicas // 2 + 1
-    return len(live) >= majority and all(
-        sum(d.broker in live and truth.copy_on(d, segment) is not None for d in segment.replicas)
-        >= majority
-        for segment in truth.listed()
-    )
+class Starved(NamedTuple):
+    """The last of some consumes from one cursor, on links that carry only so much."""
+
+    call: Call
+    capacity: int
 
 
 def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None:
@@ -57,6 +54,15 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
         ):
             return f"{name} is refused for lack of domains, and there are enough"
     return None
+
+
+def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | None:
+    """[TGT-42] On links of limited capacity, a consumer that tries again gets its next page."""
+    call, capacity = starved
+    if call.result is not None and not isinstance(call.result, Unavailable):
+        return None
+    name = request_name(call.request)
+    return f"no try up to {name} gets a page, on links that carry {capacity} messages in a tick"
 
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
@@ -173,6 +179,7 @@ BACKLOG_INVARIANTS = (
 )
 SERVICE_INVARIANTS = (
     every_valid_request_succeeds,
+    repeated_consumes_make_progress,
     *BACKLOG_INVARIANTS,
     no_segment_is_closed_without_a_cause,
 )

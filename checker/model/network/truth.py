@@ -145,6 +145,11 @@ class Truth:
             return Copy(Span(segment.start))
         return None if copy.status is Status.DAMAGED else copy
 
+    def is_whole(self, disk: Disk, segment: Segment) -> bool:
+        """Whether a segment is sealed, and a disk has all its records."""
+        copy = self.copy_on(disk, segment)
+        return copy is not None and segment.seal is not None and copy.span.end >= segment.seal.end
+
     def begin(self, request: RequestId, operation: Operation) -> Call:
         """Return the call for a request that is made now."""
         return Call(request, operation, self.index_for(operation), self.promised)

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields
 
 from malachi_model.checker.model.network import actions as acts
+from malachi_model.checker.model.network.new_settings import new_settings
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.transport import Network, Played
@@ -238,7 +239,7 @@ def action_text(action: acts.Action, message: m.Message | None = None) -> str:  
         case acts.Fire(node, suspects):
             return f"{node} ticks" + (f", and suspects {_names(suspects)}" if suspects else "")
         case acts.Stop(node):
-            return f"{node} crashes"
+            return f"{node} dies for good" if action.is_final else f"{node} crashes"
         case acts.Restart(node):
             return f"{node} restarts"
         case acts.LoseDisk(broker):
@@ -256,6 +257,8 @@ def fate_text(action: acts.Deliver | acts.Drop) -> str:
     """Say in parentheses that a message is lost or repeated. Say nothing if it only arrives."""
     if isinstance(action, acts.Drop):
         return " (lost)"
+    if action.is_old:
+        return " (an old duplicate)"
     return " (a duplicate stays in flight)" if action.is_repeated else ""
 
 
@@ -293,6 +296,7 @@ def layout_text(layout: Layout) -> str:
     if settings.segment_max_age_ms is not None:
         parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
     parts += _policy_phrases(settings.default_policy)
+    parts += (f"{name} = {value}" for name, value in new_settings(settings).items())
     for old in layout.topics:
         start = f" from offset {old.next_offset}" if old.next_offset else ""
         parts.append(f"an empty topic {old.name}{start}")

@@ -48,6 +48,7 @@ KEYS = (None, b"", b"a", b"c", b"l", b"o")
 """They spread over the small keyspaces of a run, so that both halves of a split get records."""
 EXTRAS = (((b"h", b"v"),), Millis(7))
 """The headers and the timestamp that some batches have."""
+SHORT_BATCHES = (1, 1, 2, 3)
 GROUPS = (Group("g"), Group("h"))
 KINDS: Mapping[str, int] = {
     "consume": 5,
@@ -79,6 +80,8 @@ class Workload:
         self.names = names
         self.kinds = ["produce", *kinds]
         self.weights = [produce_weight, *(KINDS[kind] for kind in kinds)]
+        self.batches: Sequence[int] = SHORT_BATCHES
+        """The lengths from which that of a batch is drawn."""
 
     def draw(self, request: RequestId) -> Operation:
         """Draw the operation of a request."""
@@ -127,7 +130,7 @@ class Workload:
 
     def produce(self, request: RequestId, name: TopicName) -> Produce:
         """Draw a batch. Its values say which request sent them first."""
-        key, count = self.dice.choice(KEYS), self.dice.choice((1, 1, 2, 3))
+        key, count = self.dice.choice(KEYS), self.dice.choice(self.batches)
         values = (f"{request.client}.{request.number}.{place}" for place in range(count))
         extras = EXTRAS if self._chance(0.1) else ((), Millis(0))
         return Produce(name, tuple(Record(key, value.encode(), *extras) for value in values))

@@ -1,0 +1,60 @@
+"""Draws whom the faults of a random run hit. Most runs lose only what the promise covers."""
+
+from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Stop
+from malachi_model.checker.model.network.mixes import Dice
+from malachi_model.checker.model.network.player import Player
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+
+class Victims:
+    """Draws brokers, and the losses that they may have now."""
+
+    def __init__(self, dice: Dice, player: Player, *, is_reckless: bool) -> None:
+        self.dice = dice
+        self.player = player
+        self.network = player.network
+        self.is_reckless = is_reckless
+        self._last: Broker | None = None
+
+    def broker(self) -> Broker:
+        """Draw a broker. Faults often hit the same one again."""
+        if self._last is None or self.dice.chance(0.7):
+            self._last = self._new_broker()
+        return self._last
+
+    def _new_broker(self) -> Broker:
+        """Draw a broker, and more often one that a segment lists as its primary or at all."""
+        segments = list(self.player.truth.listed())
+        if not segments or self.dice.chance(0.2):
+            return self.dice.choice(self.network.layout.brokers)
+        segment = segments[-1] if self.dice.chance(0.6) else self.dice.choice(segments)
+        return self.dice.choice((segment.primary, *segment.replicas)).broker
+
+    def lost_disk(self, broker: Broker) -> LoseDisk | None:
+        """Return the loss of a broker's disk, if the run may have it."""
+        is_possible = broker not in self.network.dead and self._may_lose(broker)
+        return LoseDisk(broker) if is_possible else None
+
+    def death(self, broker: Broker) -> Stop | None:
+        """Return the death of a broker, if the run may have it."""
+        is_possible = broker not in self.network.stopped and self._may_lose(broker)
+        return Stop(broker, is_final=True) if is_possible else None
+
+    def damage(self, broker: Broker) -> DamageCopy | None:
+        """Draw a copy of a broker, and return its damage if the run may have it."""
+        copies = sorted(self.network.store_of(broker).copies)
+        if not copies or broker in self.network.stopped:
+            return None
+        segment_id = copies[-1] if self.dice.chance(0.5) else self.dice.choice(copies)
+        return DamageCopy(broker, segment_id) if self._may_lose(broker, segment_id) else None
+
+    def _may_lose(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
+        if self.is_reckless:
+            return True
+        layout, losses = self.network.layout, self.player.losses
+        others = set(layout.brokers) - self.network.dead - {broker}
+        return (
+            layout.settings.replicas > losses.majority
+            and len(others) >= losses.majority
+            and losses.allows(broker, segment_id)
+        )
