@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
+from malachi_model.checker.model.network import service
 from malachi_model.reference.hashing import phash2
 from malachi_model.reference.target import messages, values
 from malachi_model.reference.target.coordinator import Coordinator
@@ -93,8 +93,11 @@ def test_the_printed_hash_is_the_portable_hash():
 
 
 def test_service_is_promised_after_the_rounds_that_the_judge_waits():
-    assert f"After {RECOVERY_ROUNDS} rounds" in TEXT
-    assert f"After {BACKLOG_ROUNDS} more rounds" in TEXT
+    assert f"After {service.RECOVERY_ROUNDS} rounds" in TEXT
+    assert f"stand still for {service.BACKLOG_ROUNDS} rounds" in TEXT
+    assert f"one of {service.TRIES} tries" in TEXT
+    assert f"carries {service.LEAST_CAPACITY} messages in a tick" in TEXT
+    assert f"least {service.LEAST_PATIENCE} and `timeout` at least {service.LEAST_TIMEOUT}" in TEXT
 
 
 def test_each_known_bug_of_malachi_is_closed_by_a_difference():

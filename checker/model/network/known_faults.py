@@ -38,10 +38,7 @@ KNOWN_FAULTS: Mapping[str, str] = {
     "last-copy": "a move lists a spare that was just lost, and the last whole copy is given up",
     "quiet-half": "a consume times out on its parent's other records, and each retry begins again",
 }
-UNJUDGED_FAULTS: Mapping[str, str] = {
-    "wild-cursor": "a cursor beyond the end is taken, and passes later records in silence",
-    "storms": "replication, failover and healing send the same records many times",
-}
+UNJUDGED_FAULTS = ("wild-cursor", "storms")
 """No promise covers these, so no run can meet them."""
 WARNINGS = 3
 """A node knows that a broker is dead when so many ticks in a row have suspected it."""

@@ -247,7 +247,11 @@ def token_of(step: Step) -> str:
     if isinstance(step, actions.Fire):
         # A set is printed in any order.
         return f"fire~{checksum(repr((step.node, sorted(step.suspects))))}"
-    return f"{type(step).__name__.lower()}~{checksum(repr(step))}"
+    text = repr(step)
+    # Released links were made without these fields.
+    for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
+        text = text.replace(f", {default}", "")
+    return f"{type(step).__name__.lower()}~{checksum(text)}"
 
 
 def _next_request(player: Player) -> RequestId:

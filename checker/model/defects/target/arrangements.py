@@ -2,10 +2,17 @@
 
 from malachi_model.checker.model.defects.target.seeding import arranged
 from malachi_model.checker.model.network.actions import DamageCopy, Elapse, LoseDisk, Restart
-from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.service import LEAST_CAPACITY, Serve
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
 from malachi_model.reference.coordinating import RetentionPolicy
-from malachi_model.reference.target.messages import AddVnode, Commit, Consume, Describe, Roll
+from malachi_model.reference.target.messages import (
+    AddVnode,
+    Commit,
+    Consume,
+    Describe,
+    Produce,
+    Roll,
+)
 from malachi_model.reference.target.placement import choose_brokers
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.commands import (
@@ -337,6 +344,14 @@ def lost_view(stage: Stage) -> None:
     """A coordinator gets the inventories, but no view."""
     stage.produce("a")
     stage.coordinate(2, lose=kind("View"))
+
+
+@arranged()
+def reading_on_limited_links(stage: Stage) -> None:
+    """A consume needs more than one tick to pass the records of the other half of a split."""
+    stage.ask(Produce(TOPIC, batch("a").records * 2 * LEAST_CAPACITY))
+    stage.ask(SplitRange(ROOT))
+    stage.end_faults(Serve(0, (TOPIC,), busy_rounds=0, limits_links=True))
 
 
 @arranged()

@@ -12,7 +12,7 @@ from malachi_model.checker.model.network import copy_invariants as copies
 from malachi_model.checker.model.network import service_invariants as service
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.events import Delivery, Start
+from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend, Stepped
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.values import Log, Topic
@@ -205,3 +205,10 @@ def skip_is_not_reported(node: Frontend, event: Delivery[m.View | m.Served]) -> 
 
     after, sends = frontend.step(node, event)
     return after, tuple(m.Send(to, silenced(message)) for to, message in sends)
+
+
+@seeded(35, Tick, runs.reading_on_limited_links, service.repeated_consumes_make_progress)
+def consume_begins_again_at_each_tick(node: Frontend, event: Tick) -> Stepped:
+    """[TGT-42] At a tick, a consume forgets the records that its cursor has passed."""
+    jobs = Map((request, replace(job, page=None)) for request, job in node.jobs.items())
+    return frontend.step(replace(node, jobs=jobs), event)
