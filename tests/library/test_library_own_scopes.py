@@ -123,3 +123,30 @@ def test_an_absurd_setting_is_refused_with_its_line(setting, capsys):
     assert run(["check", written(f"[mine]\n{setting}")]) == Exit.USAGE
 
     assert f"mine.toml:2: in mine, `{key}` has to be" in capsys.readouterr().err
+
+
+CONFLICTS = {
+    "there has to be one": "batches = []\nrefreshes = []",
+    "is a key from": "reshapes = [[0]]",
+    "names r7": 'like = "split"\nreshapes = [[7]]',
+    "or two to merge": 'like = "split"\nreshapes = [[0, 1, 2]]',
+    "do not go together": 'like = "heal"\nreshapes = [[0]]',
+    "needs `duties`": "reads = 1",
+    "come from `future`": "budgets = [1]",
+    "needs a consumer": "troubles.failures = 1",
+    "raise `bits`": "future.keys = [9]",
+    "cannot restart": "restarts.f1 = 1",
+}
+
+
+@pytest.mark.parametrize("words", CONFLICTS)
+def test_settings_that_do_not_fit_together_are_refused(words):
+    with pytest.raises(ValueError, match=rf"mine\.toml:\d.*{words}"):
+        check(written(f"[mine.world]\n{CONFLICTS[words]}"))
+
+
+def test_a_consumer_gets_troubles_beside_the_settings_that_it_inherits():
+    text = "[calm.world]\nfuture.keys = [0]\n"
+    file = written(text + '[mine.world]\nlike = "calm"\ntroubles.failures = 1')
+
+    assert check(f"{file}:mine").states > check(f"{file}:calm").states

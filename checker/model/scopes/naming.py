@@ -147,7 +147,8 @@ def world_of(name: str, table: Mapping[str, Any], earlier: Mapping[str, World]) 
         settings |= {"script": Script(**settings["script"])}
     if "future" in settings:
         settings = {"batches": (), "refreshes": (), "budgets": (1, 2)} | settings
-        for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
+    for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
+        if key in settings or "future" in settings:
             settings[key] = counts(**settings.get(key, {}))
     like = settings.pop("like", "")
     if like and like not in earlier:

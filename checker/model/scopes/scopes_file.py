@@ -266,6 +266,61 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
         yield "batches", f"`batches` has a list for each frontend, and there are at most {most}"
     named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
     yield from _unknown_words("frontend", named, world.frontends)
+    if world.script is None:
+        yield from _feature_conflicts(world)
+        yield from _key_mistakes(world)
+        yield from _range_mistakes(world)
+
+
+def _feature_conflicts(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each setting that excludes another, or lacks one that it needs."""
+    features = {
+        "reshapes": world.is_reshaped,
+        "duties": world.has_brokers,
+        "budgets": world.has_consumer,
+        "like": world.is_calls_only,
+    }
+    chosen = [key for key, is_on in features.items() if is_on]
+    if len(chosen) > 1:
+        yield chosen[0], f"`{chosen[0]}` and `{chosen[1]}` do not go together"
+    for key in TABLES:
+        if getattr(world, key) != getattr(World(), key) and not world.has_consumer:
+            yield key, f"`{key}` needs a consumer: give `future`, and do not empty `budgets`"
+    if world.has_consumer and world.batches:
+        yield "budgets", "with `budgets`, the records come from `future`, and not from `batches`"
+    if not (world.has_consumer or world.frontends):
+        yield "batches", "`batches` needs a list for each frontend, and there has to be one"
+    if world.reads and not world.has_brokers:
+        yield "reads", "`reads` needs `duties`"
+    for name in sorted(world.restarts.keys() - world.readers):
+        yield "restarts", f"{name} cannot restart without a refresh: give it one in `refreshes`"
+
+
+def _key_mistakes(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) if a record's key is no position of the keyspace, where it must be."""
+    last = (1 << world.bits) - 1
+    if any(key > last for key in (*world.before.keys, *world.future.keys)):
+        yield "keys", f"`keys` has to be from 0 to {last}: or raise `bits`"
+    positions = {str(each) for each in range(last + 1)}
+    if world.is_reshaped and not all(positions.issuperset(each) for each in world.batches):
+        yield "batches", f'with `reshapes`, each of `batches` is a key from "0" to "{last}"'
+
+
+def _range_mistakes(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each split or merge of a range that no other one can have made."""
+    shapes: dict[str, list[tuple[int, ...]]] = {
+        "splits": [(each,) for each in world.splits],
+        "reshapes": [each for each in world.reshapes if each],
+        "shapes": [*world.before.shapes, *world.future.shapes],
+        "own": [*world.before.own, *world.future.own],
+    }
+    last = 2 * (sum(map(len, shapes.values())) - 1)  # each of the others makes at most two ranges
+    for key, listed in shapes.items():
+        for parents in listed:
+            if len(parents) not in {1, 2}:
+                yield key, f"each of `{key}` is one range to split, or two to merge"
+            elif max(parents) > last:
+                yield key, f"`{key}` names r{max(parents)}, which no split or merge makes"
 
 
 def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
