@@ -1,14 +1,15 @@
 """Checks of one's own: `check FILE`, and `malachi_model.check`."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from malachi_model import FunctionError, Roles, check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
-from malachi_model.reference import repairs
-from malachi_model.reference.target import producing, ring, store
+from malachi_model.reference import repairs, rolling
+from malachi_model.reference.target import producing, ring, store, values
 
 SCOPES = """
 [batch.network]
@@ -118,6 +119,95 @@ def test_a_rule_is_replaced_where_another_module_calls_it():
 
     assert check("mine.toml:batch", rules={"producing.acknowledge": too_far}).verdict == "broken"
     assert check("mine.toml:batch", rules={"ring.routed": ring.routed})
+
+
+def same_append(state, frontend, message):
+    return store.append(state, frontend, message)
+
+
+def calling(original):
+    return lambda *given: original(*given)  # noqa: PLW0108
+
+
+SAME = {
+    "module": same_append,
+    "itself": store.append,
+    "helper": lambda *given: same_append(*given),  # noqa: PLW0108
+    "closure": calling(store.append),
+    "default": lambda *given, original=store.append: original(*given),
+    "partial": partial(store.append),
+}
+
+
+@pytest.mark.parametrize("way", SAME)
+def test_a_replaced_rule_applies_below_the_original_of_another(way):
+    rules = {"store.committed_end": on_the_primary, "store.append": SAME[way]}
+
+    assert check("mine.toml:batch", rules=rules).invariant == "no_acknowledged_record_is_lost"
+
+
+def test_a_replaced_rule_applies_below_a_role():
+    search = partial(check, "mine.toml:batch", roles=Roles(store=calling(store.step)))
+
+    assert search(rules={"store.committed_end": on_the_primary}).verdict == "broken"
+    assert search(rules={"store.committed_end": store.committed_end, "store.append": same_append})
+
+
+def test_a_rule_that_is_bypassed_leaves_the_search_undecided():
+    class Mine:
+        def append(self, *given):
+            return store.append(*given)
+
+    rules = {"store.committed_end": on_the_primary, "store.append": Mine().append}
+
+    result = check("mine.toml:batch", rules=rules)
+
+    assert result.verdict == "undecided"
+    assert "the original of store.committed_end" in str(result)
+
+
+def test_a_rule_that_a_method_of_the_target_calls_never_holds():
+    result = check("mine.toml:batch", rules={"values.owns": values.owns})
+
+    assert (result.verdict, "the original of values.owns" in str(result)) == ("undecided", True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scope", ["by-size", "by-size-repaired"])
+def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
+    def too_short(front, roll, end, *rest):
+        return rolling.record_seal(front, roll, end - 1, *rest)
+
+    script = 'roll_at = 1\nbrokers = 3\nreplicas = 3\nfirst = ["f1 produces a0", "f2 restarts"]'
+    file.write_text(f"[by-size.world.script]\n{script}", "utf-8")
+    search = partial(check, f"mine.toml:{scope}")
+    same = {"record_fence": calling(rolling.record_fence)}
+
+    assert search(rules={"record_seal": too_short}).verdict == "broken"
+    assert search(rules={**same, "record_seal": too_short}).verdict == "broken"
+    assert search(rules={**same, "record_seal": rolling.record_seal}) == search()
+
+
+@pytest.mark.parametrize(
+    ("invariant", "words"),
+    [
+        (lambda truth, segment: not truth.calls, "truth.calls is only"),  # noqa: ARG005
+        (lambda truth, call: truth.stores.get("b1") is None, "truth.stores is only"),  # noqa: ARG005
+        (lambda truth, change: all(truth.stores.values()), "truth.stores is only"),  # noqa: ARG005
+        (lambda truth, call: all(it.since <= call.since for it in truth.calls.values()), "since"),
+    ],
+)
+def test_an_invariant_that_reads_what_is_withheld_gets_an_error(invariant, words):
+    with pytest.raises(FunctionError, match=words):
+        check("mine.toml:batch", invariants=[invariant])
+
+
+def test_an_invariant_sees_its_own_call_and_the_results_of_earlier_ones():
+    def is_last(truth, call):
+        ends = [each.result.last for each in truth.calls.values()]
+        return truth.calls[call.request] == call and sorted(ends) == [0, call.result.last]
+
+    assert check("mine.toml:batch", invariants=[is_last])
 
 
 def test_a_replaced_role_gives_a_counterexample():

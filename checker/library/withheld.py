@@ -1,0 +1,61 @@
+"""What a search leaves out of a `Truth`. A user's invariant that reads it gets an error.
+
+An empty value in its place would let that invariant hold without having looked at anything.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, NoReturn
+
+from malachi_model.checker.model.network.truth import Call, Truth
+from malachi_model.reference.target.messages import Operation, Result, TopicCommand
+from malachi_model.reference.target.values import RequestId, Segment
+
+
+class WithheldError(Exception):
+    """An invariant has read what it is not given. Unlike a KeyError, `get` does not hide it."""
+
+
+def guarded(truth: Truth, subject: object) -> Truth:
+    """Return the truth for an invariant of this segment, change or call."""
+    if isinstance(subject, Segment):
+        return replace(truth, calls=_Withheld("calls", "(truth, call) or (truth, change)"))
+    calls: dict[RequestId, Any] = dict(truth.calls.items())
+    for request, call in truth.calls.items():
+        if call.result is not None and call is not subject:
+            calls[request] = _EndedCall(request, call.operation, call.result, call.until)
+    return replace(truth, stores=_Withheld("stores", "(truth, segment)"), calls=calls)
+
+
+class _Withheld(Mapping[Any, Any]):
+    def __init__(self, field: str, parameters: str) -> None:
+        self._message = f"truth.{field} is only for an invariant with the parameters {parameters}"
+
+    def __getitem__(self, _key: object) -> NoReturn:
+        raise WithheldError(self._message)
+
+    def __iter__(self) -> Iterator[Any]:
+        raise WithheldError(self._message)
+
+    def __len__(self) -> int:
+        raise WithheldError(self._message)
+
+
+@dataclass(frozen=True, slots=True)
+class _EndedCall:
+    """A `Call` that was answered in an earlier step. The search has forgotten its times."""
+
+    request: RequestId
+    operation: Operation
+    result: Result
+    _until: int | None
+
+    def __getattr__(self, name: str) -> object:
+        if name not in Call.__dataclass_fields__:
+            raise AttributeError(f"a call has no attribute {name!r}")
+        if name == "until" and isinstance(self.operation, TopicCommand):
+            return self._until
+        raise WithheldError(
+            f"a call's `{name}` is forgotten after its answer: read it from the argument of an"
+            " invariant with the parameters (truth, call)"
+        )
