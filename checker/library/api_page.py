@@ -15,6 +15,8 @@ from pathlib import Path
 
 import malachi_model
 
+Definition = ast.ClassDef | ast.FunctionDef | ast.Assign
+
 INTRODUCTION = (
     "# Python API\n\n"
     "These are the names of `malachi_model`, from their docstrings. "
@@ -58,13 +60,14 @@ def page() -> str:
     """Return the page as Markdown."""
     lines = [INTRODUCTION]
     for name, home in malachi_model._HOMES.items():  # noqa: SLF001 - the list of this package
-        lines += [f"## {name}\n", *_entry(_definition(name, home))]
+        if name not in RETURNED:
+            lines += [f"## {name}\n", *_entry(_definition(name, home))]
     lines.append("## Values that you are given\n")
     for title, home in RETURNED.items():
         name = title.partition(" ")[0]
         lines += [
             f"### {title}\n",
-            f"In `malachi_model.{home}`.\n",
+            f"In `malachi_model{'' if name in malachi_model.__all__ else f'.{home}'}`.\n",
             *_entry(_definition(name, home)),
         ]
     lines += ["## Other types\n", *_other_types()]
@@ -80,11 +83,12 @@ def _module(home: str) -> list[ast.stmt]:
     return [it for each in body for it in (each.body if isinstance(each, ast.If) else [each])]
 
 
-def _definition(name: str, home: str) -> ast.ClassDef | ast.FunctionDef:
+def _definition(name: str, home: str) -> Definition:
     return next(
         each
         for each in _module(home)
-        if isinstance(each, ast.ClassDef | ast.FunctionDef) and each.name == name
+        if (isinstance(each, ast.ClassDef | ast.FunctionDef) and each.name == name)
+        or (isinstance(each, ast.Assign) and ast.unparse(each.targets[0]) == name)
     )
 
 
@@ -106,8 +110,11 @@ def _other_types() -> Iterator[str]:
         yield f"| `{name}` | `{home}` | {meaning} |"
 
 
-def _type_names(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
+def _type_names(node: Definition) -> Iterator[str]:
     """Yield the names, such as `Offset` or `messages.Message`, in the annotations of an entry."""
+    if isinstance(node, ast.Assign):
+        yield from (each.id for each in ast.walk(node.value) if isinstance(each, ast.Name))
+        return
     members = [each for each, _ in _public(node)] if isinstance(node, ast.ClassDef) else [node]
     for member in members:
         if isinstance(member, ast.AnnAssign):
@@ -140,7 +147,10 @@ def _resolve(used: str, home: str) -> tuple[str, str, str] | None:
     return None
 
 
-def _entry(node: ast.ClassDef | ast.FunctionDef) -> Iterator[str]:
+def _entry(node: Definition) -> Iterator[str]:
+    if isinstance(node, ast.Assign):
+        yield f"`{ast.unparse(node.value)}`\n"
+        return
     if isinstance(node, ast.FunctionDef):
         yield f"`{_signature(node, node.name)}`\n"
     yield f"{_prose(ast.get_docstring(node))}\n"
@@ -189,7 +199,7 @@ def _string_in(node: ast.stmt | None) -> str | None:
 
 def _signature(node: ast.FunctionDef, name: str) -> str:
     result = "None" if node.returns is None else ast.unparse(node.returns)
-    if any(ast.unparse(each) == "property" for each in node.decorator_list):
+    if any(ast.unparse(each).endswith("property") for each in node.decorator_list):
         return f"{name}: {result}"
     parameters = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(node.args)).replace("=", " = ")
     return f"{name}({parameters})" + ("" if result == "None" else f" -> {result}")

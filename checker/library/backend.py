@@ -2,12 +2,14 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from typing import Protocol
 
 from malachi_model.checker.library import arguments
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.environment import MODES, Environment
 from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -24,6 +26,11 @@ from malachi_model.spec.vocabulary import (
     SegmentId,
     TopicPolicy,
 )
+
+
+class _Broker(Protocol):
+    @property
+    def state(self) -> Frontend: ...
 
 
 class Backend:
@@ -43,7 +50,8 @@ class Backend:
 
         `mode` says what a broker's view is after its command: in `raft`, as in production, its old
         view with the command applied; in `authoritative`, the newest one. In `memory`, the view of
-        the only broker is the control plane. `policies` has the `spread_by` of each policy name.
+        the only broker is the control plane, and to open another is to restart it.
+        `policies` has the `spread_by` of each policy name.
         """
         arguments.one_of("mode", mode, MODES)
         defined = Map(
@@ -55,13 +63,13 @@ class Backend:
         )
         self.now = 0
         self._world = environment.new_backend(mode, policies=defined)
-        self._has_brokers = False
+        self._latest: _Broker | None = None
 
     @property
     def view(self) -> View:
         """The control plane's newest state, as a refresh reads it for `Broker.put_cache`."""
-        if self._world.mode == "memory":
-            raise ValueError("in the mode memory, the broker's view is the control plane")
+        if self._world.mode == "memory" and self._latest is not None:
+            return self._latest.state.view
         return self._world.authority
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
@@ -77,7 +85,7 @@ class Backend:
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Append a batch on all replicas of its segment: a `replicate_fun`."""
         call = Environment(self._world)
-        reply = call.replicate(arguments.of_type("dispatch", dispatch, Dispatch))
+        reply = call.replicate(arguments.well_formed("dispatch", dispatch, Dispatch))
         self._world = call.world
         return reply
 
@@ -124,12 +132,19 @@ class Backend:
     def _policy(self, name: PolicyName) -> TopicPolicy | None:
         return self._world.policies.get(name)
 
-    def _admit(self, repairs: frozenset[str]) -> View:
+    def _admit(self, broker: _Broker, repairs: frozenset[str]) -> View:
         """Take on a broker, and return the view that it begins with. The first sets the repairs."""
-        if self._has_brokers and self._world.mode == "memory":
-            raise ValueError("a backend in the mode memory has one broker: share a Backend()")
-        if self._has_brokers and repairs != self._world.repairs:
+        if self._latest is not None and repairs != self._world.repairs:
             raise ValueError("all brokers of a backend must have the same protocol and repairs")
-        self._has_brokers = True
+        view = self.view
+        self._latest = broker
         self._world = replace(self._world, repairs=repairs)
-        return self._world.authority
+        return view
+
+    def _require_admitted(self, broker: _Broker) -> None:
+        """Raise ValueError if a broker's commands would make a second control plane."""
+        if self._world.mode == "memory" and broker is not self._latest:
+            raise ValueError(
+                "a backend in the mode memory has one broker, and a newer one has replaced this"
+                " one: share a Backend()"
+            )

@@ -1,14 +1,14 @@
 """`Broker`: the functions of the source document as methods, on the documented rules."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import replace
 from typing import Literal, ParamSpec, Self, TypeVar
 
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.backend import Backend
 from malachi_model.checker.library.broker_repairs import repairs_for
 from malachi_model.checker.library.requests import RequestError
-from malachi_model.checker.library.result_types import fits, type_text, wrong_result
+from malachi_model.checker.library.result_types import fits, wrong_field, wrong_result
 from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.reference import frontend, placing
 from malachi_model.reference.controlplane import Metadata
@@ -60,6 +60,7 @@ from malachi_model.spec.vocabulary import (
 
 Reply = TypeVar("Reply")
 Given = ParamSpec("Given")
+MOST_REPLICAS = 1_000
 
 
 class Broker:
@@ -87,7 +88,7 @@ class Broker:
         dsrsm: View | None = None,
         spread_by: str | None = None,
         min_domains: int | None = None,
-        placement_policy: Literal["hard", "soft"] = "hard",
+        placement_policy: Literal["hard", "soft"] = "soft",
         broker_attributes: Mapping[str, Mapping[str, str]] | None = None,
         backend: Backend | None = None,
         protocol: Literal["documented", "repaired"] = "documented",
@@ -96,7 +97,8 @@ class Broker:
         """Open an empty broker, as after a restart.
 
         As in the source, a replica set is capped at the number of brokers: a higher
-        `replication_factor` is no error, and gives fewer replicas.
+        `replication_factor` is no error, and gives fewer replicas. With fewer domains than
+        `min_domains`, a segment is refused only if `placement_policy` is `"hard"`.
 
         Without `backend`, it has stores of its own, and its view is the control plane. `dsrsm` is
         its first view, by default the backend's newest. `command_fun` takes the place of the
@@ -107,20 +109,24 @@ class Broker:
         arguments.optional("dsrsm", dsrsm, View)
         arguments.function("command_fun", command_fun)
         arguments.one_of("placement_policy", placement_policy, ("hard", "soft"))
+        if min_domains is not None:
+            arguments.integer("min_domains", min_domains, 0, MOST_REPLICAS)
         backend = arguments.optional("backend", backend, Backend) or Backend("memory")
         front = frontend.open(
             brokers=_broker_names(brokers),
-            replication_factor=arguments.integer("replication_factor", replication_factor),
+            replication_factor=arguments.integer(
+                "replication_factor", replication_factor, 1, MOST_REPLICAS
+            ),
             segment_max_bytes=ByteSize(arguments.integer("segment_max_bytes", segment_max_bytes)),
             spread_by=arguments.optional("spread_by", spread_by, str),
             broker_attributes=_attributes(broker_attributes or {}),
-            min_domains=arguments.optional("min_domains", min_domains, int),
+            min_domains=min_domains,
             placement_policy=placement_policy,
         )
         applied = repairs_for(protocol, repairs, has_command_fun=command_fun is not None)
-        newest = backend._admit(applied)  # noqa: SLF001 - only a broker may
-        front = Frontend(front.options, newest if dsrsm is None else dsrsm)
         broker = cls.__new__(cls)
+        newest = backend._admit(broker, applied)  # noqa: SLF001 - only a broker may
+        front = Frontend(front.options, newest if dsrsm is None else dsrsm)
         broker._begin(front, backend, command_fun, applied)  # noqa: SLF001 - it is this class's
         return broker
 
@@ -334,7 +340,7 @@ class Broker:
     def request_rolls(self, segments: Mapping[SegmentId, Segment]) -> None:
         """Owe a roll for each active one of these segments, taken from `metadata().segments`."""
         listed = [
-            (arguments.segment_id(segment_id), arguments.of_type("a segment", segment, Segment))
+            (arguments.segment_id(segment_id), arguments.well_formed("a segment", segment, Segment))
             for segment_id, segment in arguments.pairs("segments", segments)
         ]
         self._front = self._rules.request_rolls(self._front, sorted(listed))
@@ -498,10 +504,23 @@ class Broker:
 
     def _reader(self, read_fun: ReadFun | None) -> ReadFun:
         arguments.function("read_fun", read_fun)
-        return self._checked("read_fun", read_fun or self._backend.read, ReadReply)
+        read = self._checked("read_fun", read_fun or self._backend.read, ReadReply)
+
+        def numbered(
+            broker: vocabulary.Broker, segment_id: SegmentId, offset: Offset, most: Count
+        ) -> ReadReply:
+            # The source counts from where a read began. The reference takes each record's offset.
+            reply = read(broker, segment_id, offset, most)
+            if not isinstance(reply, Records):
+                return reply
+            counted = enumerate(reply.records, offset)
+            return Records(tuple(replace(each, offset=Offset(at)) for at, each in counted))
+
+        return numbered
 
     @property
     def _command_fun(self) -> CommandFun:
+        self._backend._require_admitted(self)  # noqa: SLF001 - only a broker may
         function = self._own_command_fun or self._backend.command
         return self._checked("command_fun", function, tuple[View, CommandReply])
 
@@ -529,12 +548,8 @@ def _flaw_in(result: object, kind: object) -> str | None:
     if not fits(result, kind):
         return wrong_result(result, kind)
     reply = result[-1] if isinstance(result, tuple | list) else result
-    for each in fields(reply) if is_dataclass(reply) else ():
-        if not fits(getattr(reply, each.name), each.type):
-            return (
-                f"returns {type(reply).__name__}, whose {each.name} must be {type_text(each.type)}"
-            )
-    return None
+    flaw = wrong_field(reply)
+    return None if flaw is None else f"returns {flaw}"
 
 
 def _expect(call: str, reply: object, kind: type[Reply], *, is_partial: bool = False) -> Reply:

@@ -1,6 +1,7 @@
 """Compares what a user's function returns with the type that its caller expects."""
 
 from collections.abc import Iterable
+from dataclasses import fields, is_dataclass
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, Union, get_args, get_origin
 
@@ -10,7 +11,7 @@ LONGEST_VALUE = 80
 """How much of a wrong value an error quotes."""
 
 
-def fits(value: object, kind: object) -> bool:
+def fits(value: object, kind: object) -> bool:  # noqa: PLR0911 - one case for each kind of type
     """Return whether a value can serve as one of this type. In doubt, it can.
 
     It looks into tuples, but not into other collections or into the fields of a value.
@@ -28,13 +29,28 @@ def fits(value: object, kind: object) -> bool:
     if base is Any or not isinstance(base, type):
         return True
     is_collection = issubclass(base, Iterable) and not issubclass(base, str | bytes)
-    return isinstance(value, Iterable if is_collection else base)
+    if is_collection:
+        return isinstance(value, Iterable) and not isinstance(value, str | bytes)
+    return isinstance(value, base)
 
 
 def _items_fit(items: tuple[object, ...], kinds: tuple[object, ...]) -> bool:
     if Ellipsis in kinds:
         return all(fits(each, kinds[0]) for each in items)
     return len(items) == len(kinds) and all(map(fits, items, kinds))
+
+
+def wrong_field(value: object) -> str | None:
+    """Name a field of the wrong type in a value, also inside its fields and tuples, if any."""
+    if is_dataclass(value):
+        kinds = {each.name: each.type for each in fields(value)}
+    else:
+        kinds = getattr(type(value), "__annotations__", {}) if isinstance(value, tuple) else {}
+    for name, kind in kinds.items():
+        if not fits(getattr(value, name), kind):
+            return f"{type(value).__name__}, whose {name} must be {type_text(kind)}"
+    parts = value if isinstance(value, tuple | list) else [getattr(value, name) for name in kinds]
+    return next(filter(None, map(wrong_field, parts)), None)
 
 
 def type_text(kind: object) -> str:

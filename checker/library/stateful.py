@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import TypeVar
 
 try:
@@ -32,13 +33,13 @@ class ClusterMachine(RuleBasedStateMachine):
     """
 
     topic = "t"
-    cluster: Cluster
     acknowledged: list[Record]
     """The records that producers were told are stored, oldest first. Each has its own value."""
 
     def __init__(self) -> None:
         super().__init__()
         self.acknowledged = []
+        self._seed = 0
         self._values = 0
         self._unhealed: set[str] = set()
         """The brokers that have lost data since healing last finished."""
@@ -47,11 +48,20 @@ class ClusterMachine(RuleBasedStateMachine):
         """Return the cluster of one example."""
         return Cluster(brokers=4, seed=seed, segment_max_bytes=100, check_invariants=True)
 
+    @cached_property
+    def cluster(self) -> Cluster:
+        """The cluster, with the topic. It is formed when a rule first uses it.
+
+        If that is an `@initialize` rule of yours that runs before `form_cluster`, its seed is 0.
+        """
+        cluster = self.make_cluster(self._seed)
+        cluster.create_topic(self.topic)
+        return cluster
+
     @initialize(seed=strategies.integers(0, 2**16))
     def form_cluster(self, seed: int) -> None:
-        """Form the cluster, and create the topic."""
-        self.cluster = self.make_cluster(seed)
-        self.cluster.create_topic(self.topic)
+        """Choose the seed with which the cluster is formed."""
+        self._seed = seed
 
     @rule(key=KEYS)
     def produce(self, key: bytes | None) -> None:
@@ -129,8 +139,8 @@ class ClusterMachine(RuleBasedStateMachine):
             self._unhealed.clear()
 
     def teardown(self) -> None:
-        """Start all nodes. Then the topic must be readable, and its history without anomaly."""
-        if not hasattr(self, "cluster") or sys.exception() is not None:
+        """Start all nodes. Then each topic must be readable, and the history without anomaly."""
+        if "cluster" not in vars(self) or sys.exception() is not None:
             return
         self.cluster.partition()
         for node in sorted(self.cluster.stopped):
@@ -139,6 +149,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.consume(self.topic)
         verdict = self.cluster.judge()
         assert verdict.outcome != "failed", verdict.report
+        assert not verdict.unread, verdict.report
 
     def _next_record(self, key: bytes | None) -> Record:
         self._values += 1

@@ -256,6 +256,11 @@ def test_the_repaired_protocol_applies_each_repair_or_says_that_it_cannot():
 
 
 WRONG = {
+    "a record's headers": lambda it: it.produce("t", [Record(None, b"a", {b"id": b"1"})]),
+    "whose replica_set": lambda it: it.apply_heal([SetSegmentReplicas(HEAD, "b1")]),
+    "whose segment_id": lambda it: it.apply_heal([SetSegmentReplicas("t/r0/s0", ("b1",))]),
+    "min_domains is -1": lambda _: Broker.open(min_domains=-1),
+    "must be 1000 or less": lambda _: Broker.open(replication_factor=10**9),
     "returns None, and must return Appended or": lambda it: it.produce("t", [A], lambda _: None),
     "whose last must be int": lambda it: it.produce("t", [A], lambda _: Appended("0")),
     "call Broker.open": lambda _: Broker(),
@@ -272,7 +277,6 @@ WRONG = {
     "offsets must be a dict": lambda it: it.commit_offset("g", "t", [ROOT]),
     "a command must be": lambda it: it.apply_heal([CreateTopic("u", 1), "x"]),
     "the same protocol": lambda it: Broker.open(backend=it.backend, repairs=["keep-edge"]),
-    "has one broker": lambda _: Broker.open(backend=Broker.open().backend),
     "protocol is 'target'": lambda _: Broker.open(protocol="target"),
     "cannot apply the repair write-back": lambda _: Broker.open(repairs=["write-back"]),
     "your command_fun": lambda _: Broker.open(repairs=["keep-edge"], command_fun=print),
@@ -288,3 +292,48 @@ def test_a_wrong_argument_raises_and_changes_nothing(cause):
         WRONG[cause](broker)
 
     assert (broker.state, broker.backend.view) == before
+
+
+@pytest.mark.parametrize("offset", [None, 0])
+def test_a_read_counts_offsets_from_where_it_began(offset):
+    log, asked = [Record(None, value, offset=offset) for value in (b"a", b"b", b"c")], []
+    broker = opened()
+    broker.produce("t", log)
+
+    def read(_broker, _segment, start, _most):
+        asked.append(start)
+        assert len(asked) < 9
+        return Records(tuple(log[start : start + 2]))
+
+    assert values(broker.read_history(ROOT, read)) == [b"a", b"b", b"c"]
+    assert broker.read_consume(ROOT, "start", 9, read) == broker.read_consume(ROOT, "start", 9)
+
+
+def test_placement_is_soft_by_default():
+    broker = opened(spread_by="rack", min_domains=2)
+    broker.produce("t", [A])
+
+    assert broker.domain_violations() == {"t": 1}
+    with pytest.raises(RequestError, match="insufficient_domains"):
+        opened(spread_by="rack", min_domains=2, placement_policy="hard").produce("t", [A])
+
+
+@pytest.mark.parametrize("repairs", [[], ["keep-edge"]])
+def test_the_recipes_of_the_guide_work_without_a_shared_backend(repairs):
+    old = opened(repairs=repairs)
+    backend = old.backend
+    old.produce("t", [A])
+    seal(old)
+    old.put_cache(backend.view)
+    old.drop_stale_active_segments()
+    old.produce("t", [B], backend.replicate)
+    old.delete_segment(HEAD)
+    backend.remove(HEAD)
+
+    new = Broker.open(backend=backend, repairs=repairs)
+    new.recover()
+
+    assert new.produce("t", [A]) == [Placement(ROOT, 2, 2)]
+    assert values(new.read_history(ROOT, backend.read)) == [b"B", b"A"]
+    with pytest.raises(ValueError, match="share a Backend"):
+        old.create_topic("u", 4)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 from hypothesis import settings
-from hypothesis.stateful import invariant, run_state_machine_as_test
+from hypothesis.stateful import initialize, invariant, run_state_machine_as_test
 
 from malachi_model import Cluster, ClusterMachine, Policy, RequestError, RetentionPolicy, Roles
 from malachi_model.reference.target import store
@@ -346,3 +346,59 @@ def test_the_machine_refutes_an_invariant_of_a_subclass():
 
     with pytest.raises(AssertionError):
         run_state_machine_as_test(Impatient, settings=settings(phases=["generate"]))
+
+
+@pytest.mark.slow
+def test_an_initialize_rule_of_a_subclass_finds_the_cluster_and_keeps_its_work():
+    class Mine(ClusterMachine):
+        @initialize()
+        def second_topic(self):
+            self.cluster.create_topic("u")
+            self.cluster.produce("u", b"a")
+
+        @invariant()
+        def the_second_topic_is_there(self):
+            assert self.cluster.segments("u")
+
+    few = settings(max_examples=20, stateful_step_count=4, derandomize=True)
+    run_state_machine_as_test(Mine, settings=few)
+
+
+@pytest.mark.parametrize("nodes", [["v1"], ["f1", "f2"], ["b1", "b2", "b3"]])
+def test_a_failed_final_read_is_undecided_also_after_one_that_ended(cluster, nodes):
+    cluster.produce("t", b"a")
+    assert cluster.judge()
+    for node in nodes:
+        cluster.stop(node)
+
+    verdict = cluster.judge()
+
+    assert (verdict.outcome, verdict.unread) == ("undecided", ("t",))
+    assert "the final read of t has failed" in verdict.report
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("headers", {b"id": b"1"}),
+        ("headers", (b"id", b"42")),
+        ("headers", (("id", "1"),)),
+        ("headers", None),
+        ("timestamp", 1.5),
+        ("offset", "0"),
+    ],
+)
+def test_each_field_of_a_record_is_checked_at_the_call(cluster, field, value):
+    with pytest.raises(TypeError, match=f"a record's {field}"):
+        cluster.submit(Produce("t", (Record(None, b"a", **{field: value}),)))
+
+    assert cluster.in_flight == []
+
+
+def test_a_record_keeps_the_headers_that_it_had_at_the_call(cluster):
+    headers = [(b"id", b"2"), (b"id", b"1")]
+    cluster.submit(Produce("t", (Record(None, b"a", headers, 1 << 41),)))
+    headers.clear()
+    cluster.settle()
+
+    assert cluster.consume("t") == [Record(None, b"a", ((b"id", b"2"), (b"id", b"1")), 1 << 41, 0)]

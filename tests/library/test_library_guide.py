@@ -87,7 +87,7 @@ def test_the_api_page_is_made_from_the_docstrings():
     assert written == api_page.page(), (
         "python -m malachi_model.checker.library.api_page > docs/reference/python.md"
     )
-    assert [name for name in malachi_model.__all__ if f"\n## {name}\n" not in written] == []
+    assert [name for name in malachi_model.__all__ if f"## {name}\n" not in written] == []
 
 
 def test_the_api_page_says_where_each_type_of_a_signature_is():
