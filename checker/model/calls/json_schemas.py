@@ -50,6 +50,11 @@ def any_of(*schemas: Schema) -> Schema:
     return {"anyOf": list(schemas)}
 
 
+def constant(value: object) -> Schema:
+    """Return the schema of one plain value. Code generators stop at `{"const": null}`."""
+    return {"type": "null"} if value is None else {"const": value}
+
+
 def or_null(schema: Schema) -> Schema:
     """Return a schema that accepts null, and every value that `schema` accepts."""
     return any_of(schema, {"type": "null"})

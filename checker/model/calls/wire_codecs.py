@@ -63,6 +63,8 @@ KEPT = 4096
 SMALL = 2**53
 """Integers of this size or more are written as strings: some JSON readers would lose digits."""
 UNIT: dict[str, Term] = {"#tup": []}
+UNIT_SCHEMA = record({"#tup": {"type": "array", "maxItems": 0}})
+"""It is no `const`, since code generators stop at a constant that is an object."""
 """The JSON encoding of the empty tuple. It is the value of a tag that carries no data."""
 
 
@@ -484,7 +486,7 @@ def case_writer(case: UnionCase) -> Callable[[Any], Term]:
 
 def case_schema(case: UnionCase) -> Schema:
     """Return the schema of one alternative of a tagged union."""
-    value: Schema = {"const": UNIT} if case.codec is None else case.codec.used()
+    value: Schema = UNIT_SCHEMA if case.codec is None else case.codec.used()
     return record({"tag": {"const": case.tag}, "value": value})
 
 

@@ -133,7 +133,7 @@ class Codecs:
         return Codec(
             lambda value: value if value in constants else codec.encode(value),
             lambda term, path: term if term in constants else codec.decode(term, path),
-            schemas.any_of(codec.used(), *({"const": each} for each in constants)),
+            schemas.any_of(codec.used(), *map(schemas.constant, constants)),
         )
 
     def _record(self, kind: type) -> Codec[Any]:
