@@ -10,6 +10,7 @@ from malachi_model.checker.model.findings.holes import Hole
 from malachi_model.checker.report.messages import LANES, Message, ShownStep, replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.wording import printable
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,16 @@ def legend_of(scene: SequenceDiagram) -> str:
 
 ARROWS = {"says": "->>", "answers": "-->>", "loses": "--x"}
 END = re.compile(r"\bend\b", re.IGNORECASE)
+MARKUP = re.compile(
+    r"""
+    [#;<&%$`]                     # entities, statements, HTML, directives, formulas, Markdown
+    | [\ufb02\xb6]                # Mermaid's own placeholders for an entity
+    | (?<=wrap):                  # `wrap:` and `nowrap:` are options of a label
+    | s(?=tyle) | c(?=lassDef)    # a line with such a word can lose its last semicolon
+    """,
+    re.VERBOSE,
+)
+"""Matches each character that Mermaid would not show as it is."""
 MERMAID_LETTERS = 34
 """The number of characters in a line of a message. Mermaid widens a lane to its longest line."""
 
@@ -118,9 +129,9 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
 
 def escape_mermaid(text: str) -> str:
     """Escape what Mermaid would interpret in a string, and collapse its whitespace."""
-    plain = text.replace("#", "#35;").replace(";", "#59;").replace("#35#59;", "#35;")
+    plain = MARKUP.sub(lambda found: f"#{ord(found[0])};", printable(" ".join(text.split())))
     plain = plain.replace("-end", "-e#110;d")  # quotes would tear a name such as stale-end
-    return END.sub(lambda word: f'"{word[0]}"', " ".join(plain.split()))
+    return END.sub(lambda word: f'"{word[0]}"', plain)
 
 
 COLUMN, EDGE, LINE, PAD = 170, 8, 15, 6

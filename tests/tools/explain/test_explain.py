@@ -1,6 +1,7 @@
 """`explain`: every law, defect and finding from its sentence to its story and diagram."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -306,3 +307,24 @@ def test_the_json_of_a_finding_has_its_bare_mode_and_the_grounds_of_its_steps(ca
 
     assert facts["mode"] == "raft"
     assert facts["step 1"].startswith("PLC-15")
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "<b>a<br/>",
+        "&lt;",
+        "%%{init: {}}%%",
+        "$$x$$",
+        "`a`",
+        "wrap:a",
+        "style:#1;",
+        "#35;",
+        "\xb6\xdf",
+    ],
+)
+def test_a_name_stays_text_in_mermaid(name):
+    escaped = escape_mermaid(name)
+
+    assert re.sub(r"#(\d+);", lambda found: chr(int(found[1])), escaped) == name
+    assert not re.search(r"[#;<&%$`\xb6]|wrap:|style", re.sub(r"#\d+;", " ", escaped))
