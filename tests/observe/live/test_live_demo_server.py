@@ -160,6 +160,16 @@ def test_a_consume_stream_is_pushed_the_next_page_after_an_ack(g3):
     ]
 
 
+def test_a_token_past_the_end_is_an_invalid_position(g3):
+    def read(key, offset, **more):
+        start = {"kind": Start.TOKEN, "token": positions.encode_token("t", 0, (0, offset))}
+        return g3[0].ask(key, **routed(g3[0]), **READ, start=start, **more)
+
+    assert read(ApiKey.FETCH_RANGE, 1, wait_ms=0)["page"]["batch"] == []
+    assert read(ApiKey.FETCH_RANGE, 2, wait_ms=0) == "invalid_position"
+    assert read(ApiKey.OPEN_CONSUME, 2, window=1) == "invalid_position"
+
+
 def test_only_the_member_that_holds_a_range_commits_it(g3):
     wire, group = g3[0], {"topic": "t", "group": "g"}
 

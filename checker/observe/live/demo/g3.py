@@ -273,7 +273,10 @@ class G3Session(DemoSession):
         if not asked["accept"] & 1:
             raise RequestError("unsupported_codec")
         if start["kind"] == Start.TOKEN:
-            return self._cursor_of(range_id, start["token"])
+            position = self._cursor_of(range_id, start["token"])
+            if self.cluster.is_past_the_end(range_id, position):
+                raise RequestError("invalid_position")
+            return position
         if start["kind"] == Start.LATEST:
             end = self.cluster.end_offset(self.front, range_id)
             return Cursor(len(self._listed_range(range_id).parents), Offset(end))

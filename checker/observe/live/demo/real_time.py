@@ -18,6 +18,7 @@ from malachi_model.checker.model.cluster import (
 )
 from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.model.cluster.consuming import read_copy
+from malachi_model.checker.model.cluster.leading import is_beyond_the_end
 from malachi_model.checker.model.cluster.state import Request, Setup, Task
 from malachi_model.checker.model.cluster.stepping import initial_parts
 from malachi_model.checker.model.promises import facts
@@ -27,6 +28,7 @@ from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.frontend import Options
+from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Positions
 from malachi_model.spec.replies import ReadReply, Records, Refusal
@@ -273,6 +275,18 @@ class RunningCluster(Cluster):
         """Switch to a frontend, and return the offset at which it believes that a range ends."""
         self.switch_to(front)
         return self.front.offsets.get(range_id, 0)
+
+    def is_past_the_end(self, range_id: RangeId, cursor: vocabulary.Cursor) -> bool:
+        """Return whether a cursor is past a range's end, for all running nodes that know the range.
+
+        Between two segments any node of the demo serves a range, even one whose view is behind.
+        """
+        answers = []
+        for front in sorted(BROKERS.keys() - self.halted):
+            self.switch_to(front)
+            if range_id in metadata_of(self.front.view, range_id.topic).ranges:
+                answers.append(is_beyond_the_end(self.front, range_id, cursor))
+        return bool(answers) and all(answers)
 
     def commit(self, front: str, topic: TopicName, group: Group, positions: Positions) -> None:
         """Commit the positions of a group. Raises RequestError."""
