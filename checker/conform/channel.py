@@ -48,6 +48,10 @@ class ChannelError(Exception):
         self.outcome: Fault = outcome
 
 
+class StrayOutputError(ChannelError):
+    """Raised for a line that was hardly meant as a message, such as one of a log."""
+
+
 class Channel(Protocol):
     """A connection to an adapter. The two sides alternate, with one message each."""
 

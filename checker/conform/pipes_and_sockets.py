@@ -3,6 +3,7 @@
 import contextlib
 import hmac
 import os
+import re
 import secrets
 import select
 import signal
@@ -12,11 +13,13 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from io import BufferedReader, RawIOBase
 from pathlib import Path
-from typing import IO
+from threading import Thread
+from typing import IO, cast
 
 from malachi_model.checker.conform import channel
-from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun
+from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun, StrayOutputError
 from malachi_model.checker.conform.messages import BYE, Limits, Message
 from malachi_model.checker.model.calls.terms import (
     MalformedError,
@@ -24,6 +27,7 @@ from malachi_model.checker.model.calls.terms import (
     parse_json_line,
     to_json_line,
 )
+from malachi_model.checker.support.job_logs import is_on_github, without_commands
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20
@@ -63,7 +67,19 @@ class Streams:
 
     def stderr_tail(self) -> bytes:
         """Return the end of what the adapter wrote on standard error."""
+        self._drain_stderr()
         return bytes(self._errors)
+
+    def wait_for_exit(self, deadline: float) -> None:
+        """Wait until the process ends. Its standard error is read, lest a full pipe block it."""
+        while self._ended() is None and time.monotonic() < deadline:
+            self._drain_stderr()
+            time.sleep(0.005)
+
+    def release_stderr(self) -> None:
+        """Read standard error for the last time, before its pipe is closed."""
+        self._drain_stderr()
+        self._errors_from = None
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
@@ -205,17 +221,15 @@ class Streams:
 
     def _exit_error(self) -> ChannelError:
         """Wait briefly for the adapter to exit; return an error that says how it ended."""
-        deadline = time.monotonic() + GRACE_MS / MILLIS
-        while (how := self._ended()) is None and time.monotonic() < deadline:
-            time.sleep(0.005)
-        self._drain_stderr()
-        said = how or "closed the connection"
+        self.wait_for_exit(time.monotonic() + GRACE_MS / MILLIS)
+        said = self._ended() or "closed the connection"
         if self._buffer:
             said += f" in the middle of a line: {line_excerpt(bytes(self._buffer[:200]))}"
         return ChannelError("error/exit", said)
 
 
 NO_MESSAGE = "sent what is no message"
+LIKE_A_MESSAGE = re.compile(rb'\W{0,9}\{.*"(type|body)"')
 
 
 def ms_until(deadline: float) -> float:
@@ -239,7 +253,8 @@ def parse_message(line: bytes) -> Message:
         return parse_json_line(line)
     except MalformedError as error:
         said = f"{NO_MESSAGE}: {error}: {line_excerpt(line) or 'an empty line'}"
-        raise ChannelError("error/protocol", said) from None
+        kind = ChannelError if LIKE_A_MESSAGE.match(line) else StrayOutputError
+        raise kind("error/protocol", said) from None
 
 
 FAREWELL_MS = 500
@@ -343,16 +358,25 @@ class Program:
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
                 self._streams.send_without_reply(BYE)
+        self.end_input()
+        self._stop(self._farewell_ms)
+
+    def end_input(self) -> None:
+        """Close the program's input, which tells it to end."""
         self._files[0].close()
-        if self._child is not None:
-            stop_child(self._child, self._farewell_ms)
-        for file in self._files:
-            file.close()
+
+    def wait_for_exit(self, deadline: float) -> None:
+        """Wait until a program on pipes has ended, at most until this monotonic time."""
+        self._streams.wait_for_exit(deadline)
 
     def kill(self) -> None:
         """End the program without a warning, as a crash does, and close the streams."""
+        self._stop(0)
+
+    def _stop(self, wait_ms: int) -> None:
         if self._child is not None:
-            stop_child(self._child, 0)
+            stop_child(self._child, wait_ms)
+        self._streams.release_stderr()
         for file in self._files:
             file.close()
 
@@ -385,10 +409,12 @@ class Socket(Program):
         child: Child | None = None,
         token: str = "",
         address: str = "",
+        relay: Thread | None = None,
     ) -> None:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         number = connection.fileno()
         super().__init__(Streams(number, number, limits), (connection,), child)
+        self._relay = relay
         self._token = token
         self._address = address
         """The address that we connected to, for error messages; empty after a valid reply."""
@@ -412,6 +438,31 @@ class Socket(Program):
             ):
                 raise ChannelError("error/protocol", "sent the wrong token")
         return received
+
+    def close(self) -> None:
+        """Stop the adapter, and pass on the rest of its output."""
+        super().close()
+        _finish_relay(self._relay)
+
+
+def _start_relay(output: IO[bytes]) -> Thread:
+    """Copy a child's output to our standard error, without commands for GitHub's runner."""
+
+    def copy() -> None:
+        with BufferedReader(cast("RawIOBase", output)) as lines:
+            while line := lines.readline(CHUNK):
+                text = without_commands(line.decode(errors="replace").removesuffix("\n"))
+                with contextlib.suppress(OSError):
+                    os.write(STDERR, f"{text}\n".encode())
+
+    relay = Thread(target=copy, daemon=True)
+    relay.start()
+    return relay
+
+
+def _finish_relay(relay: Thread | None) -> None:
+    if relay is not None:
+        relay.join(FAREWELL_MS / MILLIS)
 
 
 def connect(host: str, port: int, limits: Limits) -> Socket:
@@ -440,7 +491,10 @@ def start_over_tcp(argv: Sequence[str], limits: Limits, folder: Path | None = No
         env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}
         # What it prints is no part of the report that stands on our standard output.
         beside = None if sys.stderr is None else STDERR
-        child = spawn(argv, env, (subprocess.DEVNULL, beside, beside), folder)
+        is_relayed = beside is not None and is_on_github()
+        outputs = (subprocess.PIPE, subprocess.STDOUT) if is_relayed else (beside, beside)
+        child = spawn(argv, env, (subprocess.DEVNULL, *outputs), folder)
+        relay = None if child.stdout is None else _start_relay(child.stdout)
         deadline = time.monotonic() + limits.start_ms / 1000
         server.settimeout(0.1)
         while True:
@@ -451,7 +505,8 @@ def start_over_tcp(argv: Sequence[str], limits: Limits, folder: Path | None = No
                 if how is None and time.monotonic() < deadline:
                     continue
                 stop_child(child)
+                _finish_relay(relay)
                 if how is not None:
                     raise ChannelError("error/exit", f"{how} before it connected") from None
                 raise ChannelError("error/timeout", "did not connect in time") from None
-            return Socket(connection, limits, child, token)
+            return Socket(connection, limits, child, token, relay=relay)

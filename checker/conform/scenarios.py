@@ -32,6 +32,7 @@ from malachi_model.checker.model.cases.case_types import (
 )
 from malachi_model.checker.model.cases.machine import MadeCall, encode_args, parse_open_options
 from malachi_model.checker.model.cases.recordings import case_of_recording
+from malachi_model.checker.support.inputs import files_below
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 
@@ -210,9 +211,10 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
             raise MalformedError(f"{path}: there is no such file or folder")
         if not path.is_dir() and path.suffix not in {SUFFIX, RECORDED}:
             raise MalformedError(f"{path}: expected a case (.toml) or a recording (.jsonl)")
-        inside = path.rglob("*") if path.is_dir() else [path]
-        saved = (each for each in sorted(inside) if each.suffix in {SUFFIX, RECORDED})
-        playable = {playable_file(each, is_named=each == path): each for each in saved}
+        below = files_below(path, {SUFFIX, RECORDED})
+        if below.errors:
+            raise MalformedError(below.errors[0])
+        playable = {playable_file(each, is_named=each == path): each for each in below.files}
         for file, named in playable.items():
             yield replace(read_scenario(file), path=named)
 

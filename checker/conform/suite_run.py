@@ -187,6 +187,8 @@ class Bench:
         complaints = b""
         if finding is not None and finding.outcome.startswith("error/"):
             complaints = self._stop_adapter()
+        elif finding is not None:
+            complaints = self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
         return PlayResult(finding, session.calls, complaints, lines, session.holes)
 
@@ -403,7 +405,12 @@ class Trial:
         finding = self._with_known_bug(finding)
         behind = self._of_other_bugs(further, finding)
         level = self._retry_at_lower_levels(finding.outcome)
-        more = {"steps": small, "lines": shown.lines, "behind": behind}
+        more = {
+            "steps": small,
+            "lines": shown.lines,
+            "complaints": shown.complaints,
+            "behind": behind,
+        }
         return self._make_result(first, finding.outcome, level, finding=finding, **more)
 
     def _shrink(

@@ -6,6 +6,7 @@ from io import BytesIO
 
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 
+from malachi_model.checker.support.job_logs import Annotation
 from malachi_model.checker.support.wording import printable
 
 Result = Error | Failure | Skipped
@@ -66,10 +67,10 @@ def _with_totals(xml: JUnitXml) -> str:
     return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
 
 
-def github_annotation(level: str, message: str, **properties: object) -> str:
+def github_annotation(level: str, message: str, **properties: object) -> Annotation:
     """Return the line with which GitHub Actions shows an `error` or a `warning`."""
     said = (f"{name}={str(each).translate(IN_PROPERTY)}" for name, each in properties.items())
-    return f"::{level} {','.join(said)}::{message.translate(IN_MESSAGE)}"
+    return Annotation(printable(f"::{level} {','.join(said)}::{message.translate(IN_MESSAGE)}"))
 
 
 def code_block(text: str) -> Iterator[str]:

@@ -1,6 +1,5 @@
 """What a command reports when it ends with an exception: the message, the run and the edits."""
 
-import os
 from dataclasses import dataclass
 
 import click
@@ -8,6 +7,7 @@ import click
 from malachi_model.checker.support import edits
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.exits import CommandError, Exit, error_line
+from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.rule_errors import as_rule_error
 
@@ -68,7 +68,7 @@ def error_report(error: BaseException) -> ErrorReport:
 def show_error(report: ErrorReport) -> None:
     """Print an error. Under GitHub Actions, that of a rule is an annotation too."""
     complain(report.line, report.details)
-    if report.rule is not None and os.environ.get("GITHUB_ACTIONS") == "true":
+    if report.rule is not None and is_on_github():
         from malachi_model.checker.support.ci_formats import github_annotation  # noqa: PLC0415 - slow to import
 
         place = {"file": report.rule.path, "line": report.rule.line or 1}

@@ -16,13 +16,13 @@ import re
 import shutil
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, nullcontext
 from importlib.resources import files
 from math import isinf
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NoReturn, cast
+from typing import Any, NamedTuple, NoReturn, cast
 
 import orjson
 
@@ -89,6 +89,39 @@ def rereadable_path(path: Path) -> Iterator[Path]:
         except OSError as error:
             raise UnreadableError(error.strerror or str(error)) from None
         yield copy
+
+
+class FilesBelow(NamedTuple):
+    """The files that were found below a folder, sorted, and the places that could not be read."""
+
+    files: list[Path]
+    unreadable: dict[Path, str]
+    """The reason for each place."""
+
+    @property
+    def errors(self) -> list[str]:
+        """A message for each place that could not be read."""
+        return [f"{path}: {reason}" for path, reason in self.unreadable.items()]
+
+
+def files_below(top: Path, suffixes: Collection[str]) -> FilesBelow:
+    """Find the files with these suffixes at any depth, entering each folder once.
+
+    `Path.rglob` would skip a linked folder and a forbidden one in silence.
+    """
+    found, entered, waiting = FilesBelow([], {}), set(), [top]
+    while waiting:
+        path = waiting.pop()
+        try:
+            if not path.is_dir():
+                if path.suffix in suffixes:
+                    found.files.append(path)
+            elif (real := os.path.realpath(path)) not in entered:
+                entered.add(real)
+                waiting += sorted(path.iterdir(), reverse=True)
+        except OSError as error:
+            found.unreadable[path] = error.strerror or str(error)
+    return found
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:

@@ -8,12 +8,14 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from itertools import count
 from pathlib import Path
 from tempfile import TemporaryFile
 from time import monotonic
 from typing import TypeVar
 
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.wording import counted, printable
 
@@ -36,7 +38,7 @@ def say(text: str, *, nl: bool = True) -> None:
     if OutputFailure.error is not None:
         return
     try:
-        sys.stdout.write(text + "\n" * nl)
+        sys.stdout.write(without_commands(text) + "\n" * nl)
     except OSError as error:
         OutputFailure.error = error
 
@@ -64,9 +66,9 @@ def complain(line: str, details: Iterable[str] = ()) -> None:
     """Write a message, with very long words shortened, and its details to standard error."""
     if sys.stderr is None:
         return
+    lines = [f"malachi-model: {LONG.sub(shorten_word, line)}", *(f"  {it}" for it in details)]
     with suppress(OSError):
-        sys.stderr.write(f"malachi-model: {printable(LONG.sub(shorten_word, line))}\n")
-        sys.stderr.writelines(f"  {printable(each)}\n" for each in details)
+        sys.stderr.writelines(f"{without_commands(printable(each))}\n" for each in lines)
         sys.stderr.flush()
 
 
@@ -150,6 +152,37 @@ def write_file(path: Path, text: str, *, parents: bool = False) -> None:
         path.write_text(text, "utf-8", errors="backslashreplace")
     except OSError as error:
         raise CommandError(f"{path} cannot be written: {error.strerror or error}") from None
+
+
+def save_files(folder: Path, stem: str, texts: Mapping[str, str]) -> str:
+    """Write the files of one run, each text under its suffix, and return the stem that they got.
+
+    People edit saved cases, so a file with other content is kept, and the stem gets a number.
+    """
+    for number in count(1):
+        free = stem if number == 1 else f"{stem}-{number}"
+        if not any(_differs(folder / f"{free}{suffix}", text) for suffix, text in texts.items()):
+            break
+    for suffix, text in texts.items():
+        write_file(folder / f"{free}{suffix}", text, parents=True)
+    if free != stem:
+        complain(f"{folder} has another {stem}, which is kept: this run is saved as {free}")
+    return free
+
+
+def save_case_file(folder: Path, stem: str, text: str) -> Path:
+    """Write a case as `save_files` does, and return its file."""
+    return folder / f"{save_files(folder, stem, {'.toml': text})}.toml"
+
+
+def _differs(path: Path, text: str) -> bool:
+    """Return whether there is a file at a path that is not known to hold this text."""
+    if not os.path.isfile(path):  # noqa: PTH113 - Path raises where access is denied
+        return False
+    try:
+        return path.read_bytes() != text.encode(errors="backslashreplace")
+    except OSError:
+        return True
 
 
 def make_folder(path: Path) -> Path:

@@ -11,9 +11,10 @@ from malachi_model.checker.support.output import write_file
 
 REPORTS = {
     "--junit": rb"\s*(<\?xml[^>]*>\s*)?<testsuite",
-    "--markdown": rb"## (Invariants|Conformance|Live test|No result)",
+    "--markdown": rb"## (Invariants|Conformance|Live test|Scenario|No result)",
     "--sarif": rb'(?s)\{.*"name": "malachi-model"',
     "--html": rb"(?s)<!doctype html>.*<title>Conformance of ",
+    "--events": rb'\{"event": ?"header", ?"schema": ?"malachi-model/conform-events/',
 }
 """For each option that names a report file, how such a report begins."""
 BEGINNING = 1_000

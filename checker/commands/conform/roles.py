@@ -8,19 +8,27 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from junitparser import Skipped
+
 from malachi_model.checker.conform.channel import Line, format_transcript
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError, start_over_pipes
+from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import trials
 from malachi_model.checker.conform.roles.programs import Process, ProgramError, Programs
+from malachi_model.checker.conform.roles.saved_steps import check_message_ids
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play
 from malachi_model.checker.conform.selection import name_matches
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
+from malachi_model.checker.model.cases.case_files import (
+    CaseError,
+    StepError,
+    case_to_toml,
+    load_case,
+)
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import case_of_run, script_of
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
@@ -28,11 +36,14 @@ from malachi_model.checker.model.network.actions import Elapse
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
-from malachi_model.checker.support.output import progress_line, say, write_file
+from malachi_model.checker.support.inputs import files_below
+from malachi_model.checker.support.output import progress_line, save_case_file, say, write_file
 from malachi_model.checker.support.wording import counted, cut_middle, printable
 
 PAGE_LINES = 200
 """The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
+LOG_LINES = 10
+"""How many lines of each node's standard error a report shows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +98,8 @@ class Results:
     """How many steps the program's nodes took in the runs that passed."""
     remarks: list[str] = field(default_factory=list)
     """For each run that passed but did not go as it is written, the reason."""
+    undecided: dict[str, str] = field(default_factory=dict)
+    """The cases that broke nothing but are no pass, each with the reason."""
 
 
 def run_role(asked: RoleOptions) -> int:
@@ -96,6 +109,7 @@ def run_role(asked: RoleOptions) -> int:
         programs = Programs(asked.role, start, Path(root))
         try:
             results = play_all(asked, programs, plays)
+            programs.finish()
         except StartError as error:
             raise CommandError(f"{error}; no {asked.role} was judged") from None
         finally:
@@ -104,7 +118,7 @@ def run_role(asked: RoleOptions) -> int:
     for line in report_lines(asked, results):
         say(printable(line))
         report.append(line)
-    if results.failed is None and not results.steps:
+    if results.failed is None and not results.steps and not results.undecided:
         said = f"no step of the selected runs reaches a {asked.role}: select others"
         raise CommandError(said, Exit.UNDETERMINED)
     verdict = verdict_line(asked.role, results, len(plays))
@@ -118,7 +132,9 @@ def run_role(asked: RoleOptions) -> int:
         write_file(asked.markdown_path, markdown_report(verdict, report))
     if results.error is not None:
         raise results.error
-    return Exit.OK if results.failed is None else Exit.BROKEN
+    if results.failed is not None:
+        return Exit.BROKEN
+    return Exit.UNDETERMINED if results.undecided else Exit.OK
 
 
 def selected_plays(asked: RoleOptions) -> dict[str, Play]:
@@ -131,14 +147,21 @@ def selected_plays(asked: RoleOptions) -> dict[str, Play]:
     for pattern in asked.only:
         if not any(name_matches(name, (pattern,)) for name in plays):
             raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
-    if not plays:
-        raise CommandError("no run is selected: --scenarios names no case", Exit.NOTHING)
     return {name: play for name, play in plays.items() if name_matches(name, asked.only)}
 
 
 def cases_in(path: Path) -> list[Path]:
-    """Return a file, or the cases in a folder."""
-    return sorted(path.glob("*.toml")) if path.is_dir() else [path]
+    """Return a file, or the cases below a folder."""
+    if not path.is_dir():
+        return [path]
+    below = files_below(path, {".toml"})
+    if below.errors:
+        raise CommandError(below.errors[0])
+    if not below.files:
+        raise CommandError(
+            f"no run is selected by --scenarios {path}: it has no case", Exit.NOTHING
+        )
+    return below.files
 
 
 def saved_play(path: Path) -> Play:
@@ -148,6 +171,7 @@ def saved_play(path: Path) -> Play:
         if not isinstance(case, TargetCase):
             raise CommandError(f"{path} has no [target]: --role plays cases of the target protocol")
         script = script_of(case)
+        check_message_ids(script)
     except CaseError as error:
         raise CommandError(str(error)) from None
     except MalformedError as error:
@@ -164,6 +188,8 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                 show(f"{len(results.passed)}/{len(plays)} {name}")
             try:
                 trial = play(programs)
+            except StepError as error:
+                raise CommandError(f"{name}: {error}") from None
             except AbortedRunError as error:
                 # It is not shrunk, since each hang would cost a timeout.
                 results.failed, results.error = (name, error.failure), program_error(error, name)
@@ -174,6 +200,9 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                     failure if asked.no_shrink else trials.shrink(failure, programs),
                 )
                 break
+            if trial.doubt:
+                results.undecided[name] = trial.doubt
+                continue
             results.passed.append(name)
             results.steps += trial.cast.steps
             if trial.remark:
@@ -184,27 +213,36 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
 def program_error(error: ProgramError, name: str) -> CommandError:
     """Return the one line for a program that hangs, dies or writes nonsense."""
     said = f"{error.outcome}: in the run {name}, {error}"
-    if NO_MESSAGE in said:
-        said += "; standard output is for answers alone: write logs to standard error"
     return CommandError(said, Exit.BROKEN, last_lines(error.complaints))
 
 
 def report_lines(asked: RoleOptions, results: Results) -> Iterator[str]:
     """Yield the remarks, the failing run, and the command that plays it again."""
     yield from results.remarks
+    yield from (f"UNDECIDED {name}: {why}" for name, why in results.undecided.items())
     if results.failed is None:
         return
     name, failure = results.failed
     if results.error is None:
         yield f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"
         yield from failure.lines()
+        yield from log_lines(failure)
     yield f"again: {prepare_replay(asked, name, failure)}"
+
+
+def log_lines(failure: Failure) -> Iterator[str]:
+    """Yield the end of what each node wrote on standard error, up to a failure."""
+    for name, log in failure.logs.items():
+        yield f"{name} last wrote on standard error:"
+        yield from (f"  {line}" for line in last_lines(log)[-LOG_LINES:])
 
 
 def verdict_line(role: str, results: Results, selected: int) -> str:
     """Return the last line of the report."""
     if results.failed is not None:
         return f"the {role} fails, after {len(results.passed)} of {selected} runs had passed"
+    if results.undecided:
+        return f"the {role} is undecided in {len(results.undecided)} of {counted(selected, 'run')}"
     count = counted(len(results.passed), "run")
     return f"the {role} passes {count}, in which it took {counted(results.steps, 'step')}"
 
@@ -213,12 +251,13 @@ def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
     """Return the command that plays a failing run again, and save the run if that is asked."""
     if asked.save is not None:
         stem = f"{asked.role}-{Path(name).stem.removeprefix(f'{asked.role}-')}"
-        path = asked.save / f"{stem}.toml"
         # A case needs a step, and a program can fail while the cluster is formed.
         run = replace(failure.run, script=failure.run.script or (Elapse(1),))
         case = case_of_run(run, Heading(stem, printable(failure.title)))
         # The breach is the program's, so the case must not expect it of the reference.
-        write_file(path, case_to_toml(replace(case, breaks=None)), parents=True)
+        path = save_case_file(asked.save, stem, case_to_toml(replace(case, breaks=None)))
+        for node, log in failure.logs.items():
+            write_file(path.with_suffix(f".{node}.log"), log.decode(errors="replace"))
         selection = ["--scenarios", str(path)]
     elif asked.files:
         selection = ["--scenarios", name]
@@ -238,9 +277,12 @@ def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
 def junit_report(role: str, results: Results) -> str:
     """Return a JUnit file with a test case for each run that was played."""
     cases = [ci_formats.junit_case(printable(name), role, seconds=None) for name in results.passed]
+    for name, why in results.undecided.items():
+        skipped = Skipped(printable(why))
+        cases.append(ci_formats.junit_case(printable(name), role, skipped, seconds=None))
     if results.failed is not None:
         name, failure = results.failed
-        text = "\n".join(map(printable, failure.lines()))
+        text = "\n".join(map(printable, [*failure.lines(), *log_lines(failure)]))
         result = ci_formats.junit_failure(printable(failure.title), "fail", text)
         cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
     return ci_formats.junit_xml({"malachi-model conform": cases}, ("role", role), is_strict=True)

@@ -221,11 +221,11 @@ class ClusterSampled(Sampled):
 
         scope, stem = failure.scope, folder / f"seed-{self.tally.failing}"
         named = stem.name, scope.sentence, Setup(scope.name)
-        save_trace(folder, SavedTrace(*named, scope.build(), scope, failure.trace))
-        self._save_script(folder, scope)
+        stem = folder / save_trace(folder, SavedTrace(*named, scope.build(), scope, failure.trace))
+        self._save_script(Path(f"{stem}.scope.txt"), scope)
         return f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt"
 
-    def _save_script(self, folder: Path, failure: Scope) -> None:
+    def _save_script(self, path: Path, failure: Scope) -> None:
         """Write the failing run as entries that can be appended to `scopes.toml`."""
         world, name = settings_named(failure.name), f"client-seed-{self.tally.failing}"
         assert world is not None, "a scope has a world"
@@ -240,9 +240,7 @@ class ClusterSampled(Sampled):
             f'sentence = "{failure.sentence}"',
             'level = "quick"',
         ]
-        write_file(
-            folder / f"seed-{self.tally.failing}.scope.txt", "\n".join(lines) + "\n", parents=True
-        )
+        write_file(path, "\n".join(lines) + "\n", parents=True)
 
     def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
         """Yield the failing run as `check` shows it."""

@@ -20,6 +20,7 @@ from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.report.counterexamples import save_exported
 from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, progress_line
 from malachi_model.checker.support.wording import counted, cut_middle, printable
 
@@ -148,11 +149,14 @@ def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
         if not is_folder(path):
             yield path
             continue
-        below = sorted(path.rglob(f"*{SUFFIX}"))
-        if not below:
+        below = files_below(path, {SUFFIX})
+        for error in below.errors:
+            run.unreadable.append(error)
+            complain(error)
+        if not below.files and not below.errors:
             run.empty.append(each)
             complain(f"{each}: no {SUFFIX} file in this folder: nothing to run")
-        yield from below
+        yield from below.files
 
 
 def is_folder(path: Path) -> bool:
@@ -192,7 +196,12 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
         yield f"  expected step {result.breaks.step} to break {result.breaks.law}"
     yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
     if result.verdict == "undecided":
-        yield f"  {result.why_undecided}: add `reply = ...` to the steps that matter"
+        advice = (
+            "restart the stopped nodes before `Serve`, and lose fewer copies"
+            if result.unread
+            else "add `reply = ...` to the steps that matter"
+        )
+        yield f"  {result.why_undecided}: {advice}"
 
 
 def indented(text: str) -> Iterator[str]:

@@ -27,6 +27,7 @@ from malachi_model.checker.observe.logs.mapping import PACKAGE
 from malachi_model.checker.observe.logs.repair_coverage import IN_RECORDINGS
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
 from malachi_model.checker.support.processes import INTERRUPTED
 from malachi_model.checker.support.wording import counted, cut_middle, printable
@@ -219,7 +220,7 @@ def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
     from malachi_model.checker.model.cases.recordings import find_recordings  # noqa: PLC0415 - only folders need it
 
     below = find_recordings(folder)
-    paths = [*sorted(folder.rglob("*.toml")), *below.files]
+    paths = [*files_below(folder, {".toml"}).files, *below.files]
     refusals = [each.text() for each in below.malformed]
     logs: list[Input] = []
     for path in paths:

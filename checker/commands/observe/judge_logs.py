@@ -20,6 +20,7 @@ from malachi_model.checker.observe.logs.log_report import KEPT, LogReport, LogVi
 from malachi_model.checker.observe.logs.mapping import read_mapping
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import cut_middle, printable
 
 AT_THE_END = frozenset({"open", "empty", "end"})
@@ -80,7 +81,10 @@ def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
     The final report may come much later: a pipe can stay open for months.
     """
     if is_all or word == "harm":
-        click.echo(printable(cut_middle(f"{found.place}: {word}: {found.text}")), err=True)
+        click.echo(
+            without_commands(printable(cut_middle(f"{found.place}: {word}: {found.text}"))),
+            err=True,
+        )
 
 
 def warn_of_damage(sort: str, text: str) -> None:
@@ -89,7 +93,7 @@ def warn_of_damage(sort: str, text: str) -> None:
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """
     if sort not in AT_THE_END:
-        click.echo(printable(cut_middle(text)), err=True)
+        click.echo(without_commands(printable(cut_middle(text))), err=True)
 
 
 def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:

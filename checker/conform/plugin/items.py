@@ -24,6 +24,7 @@ from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.selection import ConformSettings
 from malachi_model.checker.conform.suite_run import needs_missing_hash, run_scenario
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import counted, printable
 
 
@@ -114,7 +115,8 @@ class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of
 
 def with_stderr_tail(said: str, complaints: bytes) -> str:
     """Return a message followed by the end of the adapter's standard error."""
-    return "\n".join([said, *(f"  {printable(line)}" for line in last_lines(complaints))])
+    lines = [said, *(f"  {printable(line)}" for line in last_lines(complaints))]
+    return without_commands("\n".join(lines))
 
 
 class ScenarioPlayer:
@@ -192,7 +194,7 @@ class ScenarioItem(pytest.Item):
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:  # noqa: ANN401 # pytest's own
         """Return the description of a mismatch, without a traceback of the plugin's code."""
         if isinstance(excinfo.value, ScenarioFailure):
-            return str(excinfo.value)
+            return without_commands(str(excinfo.value))
         return super().repr_failure(excinfo, style)
 
     def reportinfo(self) -> tuple[Path, int, str]:

@@ -77,6 +77,12 @@ class RoleServer:
         draft.write_text(json.dumps(saved), "utf-8")
         draft.replace(self._file)
 
+    def end_input(self) -> None:
+        """Do nothing: there is no input to close."""
+
+    def wait_for_exit(self, deadline: float) -> None:
+        """Do nothing: there is no process to wait for."""
+
     def kill(self) -> None:
         """Do nothing: there is no process to end."""
 

@@ -14,12 +14,15 @@ from malachi_model.checker.conform.roles.jobs import JobShadows
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, Monitor
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.roles.saved_steps import depends_on_roles
 from malachi_model.checker.conform.roles.shadows import StoreShadow, VnodeShadow
 from malachi_model.checker.conform.roles.slow_requests import SlowRequests, draw_slow_layout
 from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
-from malachi_model.checker.model.cases.target_cases import why_impossible
+from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.target_cases import why_impossible, why_not_read
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import DamageCopy
 from malachi_model.checker.model.network.codecs import Step
 from malachi_model.checker.model.network.drawing import Drawer
 from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
@@ -123,6 +126,8 @@ class Failure:
     details: tuple[str, ...]
     kills: bool
     transcript: Sequence[channel.Line]
+    logs: Mapping[Address, bytes]
+    """The end of each node's standard error, up to the failure."""
 
     @property
     def title(self) -> str:
@@ -153,6 +158,8 @@ class Trial:
         self.failure: Failure | None = None
         self.remark = ""
         """Why the run did not go as it is written, although nothing is broken."""
+        self.doubt = ""
+        """Why the run is no pass, although nothing is broken."""
 
     @contextmanager
     def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
@@ -174,7 +181,8 @@ class Trial:
             self.failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
 
     def _failure(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> Failure:
-        return Failure(run, rule, harm, details, self.cast.kills, self.cast.programs.lines)
+        programs = self.cast.programs
+        return Failure(run, rule, harm, details, self.cast.kills, programs.lines, programs.logs())
 
 
 def _interrupted_run(player: Player) -> Run:
@@ -233,26 +241,39 @@ def play_slow(seed: int, programs: Programs) -> Trial:
 
 
 def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Trial:
-    """Play those steps of a case that can happen: a corrected program may send other messages."""
+    """Play those steps of a case that can happen: a corrected program may send other messages.
+
+    Raises StepError for a step that could happen with no program.
+    """
     # A case does not say whether its crashes ended the process, and either way can show a fault.
     for kills in (False, True):
         trial = Trial(programs, layout, kills=kills)
         player = Player(layout, trial.roles)
         taken: list[Step] = []
+        left_out: list[str] = []
+        unread = ""
         with trial.judging(player, taken.copy):
             trial.cast.form()
-            for step in steps:
-                if why_impossible(player, step) is not None:
+            for number, step in enumerate(steps, 1):
+                if (reason := why_impossible(player, step)) is not None:
+                    if not depends_on_roles(player, step):
+                        raise StepError(number, reason)
+                    left_out.append(f"step {number}: {reason}")
+                    if isinstance(step, DamageCopy):
+                        trial.doubt = f"a fault did not happen, in {left_out[-1]}"
                     continue
                 taken.append(step)
                 if isinstance(step, Serve):
-                    Service(player, step).play()
+                    is_due = Service(player, step).play()
+                    unread = "" if is_due else why_not_read(player)
                 else:
                     player.do(step)
         if trial.failure is not None:
             return trial
-    if len(taken) < len(steps):
-        trial.remark = f"{len(steps) - len(taken)} of its {len(steps)} steps could not happen"
+    trial.doubt = trial.doubt or unread
+    if left_out:
+        count = f"{len(left_out)} of its {len(steps)} steps"
+        trial.remark = f"{count} could not happen, first {left_out[0]}"
     return trial
 
 

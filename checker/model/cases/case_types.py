@@ -252,6 +252,8 @@ class CaseResult:
     """
     outcome: WriteSummary | None = None
     """The summary of the run's writes; None for a case that runs in a scope."""
+    unread: str = ""
+    """Why the final reading of a case of the target has failed, if it has."""
 
     @property
     def expectation_count(self) -> int:
@@ -271,6 +273,8 @@ class CaseResult:
     @property
     def why_undecided(self) -> str:
         """The reason why the run is inconclusive, or an empty string if it is conclusive."""
+        if self.unread and self.breaks is None:
+            return self.unread
         outcome = self.outcome
         if outcome is None or outcome.succeeded or self.expectation_count:
             return ""

@@ -16,7 +16,7 @@ from malachi_model.checker.model.calls.repairs import repairs_in_header
 from malachi_model.checker.model.calls.terms import Term, count, field, fields, items, text, whole
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
-from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
+from malachi_model.checker.support.inputs import UnreadableError, files_below, read_json_lines
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import RING_BITS
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
@@ -393,36 +393,11 @@ def recordings_at(path: Path, malformed: list[InputProblem]) -> Iterator[Path]:
         malformed.append(InputProblem(str(path), None, os_error_text(error)))
         return
     if is_folder:
-        yield from sorted(walk_recordings(path, malformed))
+        below = files_below(path, {SUFFIX})
+        malformed += (InputProblem(str(at), None, why) for at, why in below.unreadable.items())
+        yield from below.files
     else:
         yield path
-
-
-def walk_recordings(top: Path, malformed: list[InputProblem]) -> Iterator[Path]:
-    """Yield the recordings below a folder, entering each folder once; errors go to `malformed`."""
-    entered: set[str] = set()
-    folders = [top]
-    while folders:
-        folder = folders.pop()
-        real = os.path.realpath(folder)
-        if real in entered:
-            continue
-        entered.add(real)
-        try:
-            entries = sorted(folder.iterdir())
-        except OSError as error:
-            malformed.append(InputProblem(str(folder), None, os_error_text(error)))
-            continue
-        for entry in reversed(entries):
-            try:
-                is_folder = entry.is_dir()
-            except OSError as error:
-                malformed.append(InputProblem(str(entry), None, os_error_text(error)))
-                continue
-            if is_folder:
-                folders.append(entry)
-            elif entry.suffix == SUFFIX:
-                yield entry
 
 
 def os_error_text(error: OSError) -> str:

@@ -29,12 +29,13 @@ from malachi_model.reference import controlplane
 from malachi_model.reference.target.messages import Produce, Result
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Refusal
-from malachi_model.spec.vocabulary import Placement
+from malachi_model.spec.vocabulary import Page, Placement
 
 NAME = re.compile(r"[A-Za-z0-9_-]{1,64}")
 """The form of the name of a node or a client."""
 MOST_NODES = 64
 MOST_BUSY_ROUNDS = 100
+MOST_TICKS = 999_999
 SHOWN = 6
 """How many of the messages in flight an error names."""
 NOT_DUE = "service is not due, so serving and healing are not judged"
@@ -77,9 +78,16 @@ def script_of(case: TargetCase) -> Script:
             if term.get("type") == actions.Ask.__name__ and "reply" in term:
                 replies[number] = BRIEF.of(Result).decode(term.pop("reply"), "reply")
             steps.append(BRIEF.of(Step).decode(term, "step"))
+            _check_suspects(steps[-1], layout)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
     return Script(layout, tuple(steps), replies)
+
+
+def _check_suspects(step: Step, layout: Layout) -> None:
+    """Raise MalformedError for a suspicion that would have no effect, as it names no broker."""
+    if isinstance(step, actions.Fire) and (strangers := step.suspects - {*layout.brokers}):
+        raise MalformedError(unknown("broker", min(strangers), layout.brokers))
 
 
 def _flaws_of(layout: Layout) -> Iterator[str]:  # noqa: C901 - one case for each flaw
@@ -97,14 +105,30 @@ def _flaws_of(layout: Layout) -> Iterator[str]:  # noqa: C901 - one case for eac
         yield "target.settings.first_ring must name one or more of the vnodes in tokens"
     if any(disk.id < 0 for disk in settings.first_disks):
         yield "target.settings.first_disks: the id of a disk must not be negative"
-    if settings.segment_max_bytes < 1:
-        yield "target.settings.segment_max_bytes must be 1 or more"
+    yield from (f"target.settings.{flaw}" for flaw in _flaws_of_settings(layout))
+    for name, count in Counter(old.name for old in layout.topics).items():
+        if count > 1:
+            yield f"target.topics has {name!r} more than once"
     for old in layout.topics:
         _, reply = controlplane.apply(controlplane.Metadata(), CreateTopic(old.name, old.bits))
         if isinstance(reply, Refusal):
             yield f"target.topics: {old.name!r} cannot be created: {reply.name}"
         if min(old.next_offset, old.next_segment) < 0:
             yield f"target.topics: the numbers of {old.name!r} must not be negative"
+
+
+def _flaws_of_settings(layout: Layout) -> Iterator[str]:
+    """Yield each setting that is absurd, or that would have no effect."""
+    settings = layout.settings
+    if settings.segment_max_bytes < 1:
+        yield "segment_max_bytes must be 1 or more"
+    if (settings.segment_max_age_ms or 0) < 0:
+        yield "segment_max_age_ms must not be negative"
+    for name, ticks in {"patience": settings.patience, "timeout": settings.timeout}.items():
+        if not 1 <= ticks <= MOST_TICKS:
+            yield f"{name} must be from 1 to {MOST_TICKS:,}"
+    for broker in sorted({*settings.attributes} - {*layout.brokers}):
+        yield f"attributes: {unknown('broker', broker, layout.brokers)}"
 
 
 def roles_of(case: TargetCase) -> Roles:
@@ -175,6 +199,22 @@ def _why_not_served(plan: Serve) -> str | None:
     return next((unknown("kind", each, KINDS) for each in plan.kinds if each not in KINDS), None)
 
 
+def why_not_read(player: Player) -> str:
+    """Say why the reading at the end of a `Serve` has just failed, or return an empty string."""
+    if player.network.stopped.issuperset(player.network.layout.frontends):
+        return "the final reading failed, as every frontend is stopped"
+    for played in reversed(player.played):
+        action = played.action
+        if isinstance(action, actions.Fire):
+            break  # The reading comes after the last timer.
+        if isinstance(action, actions.Ask) and action.request.client == READER:
+            result = player.truth.calls[action.request].result
+            if not isinstance(result, Page):
+                answer = "no answer" if result is None else wording.result_text(result)
+                return f"the final reading failed ({answer})"
+    return ""
+
+
 def play_steps(
     player: Player, steps: Sequence[Step], who: str, *, is_counterexample: bool = False
 ) -> Iterator[tuple[Step, bool]]:
@@ -209,12 +249,14 @@ def run_target_case(case: TargetCase) -> CaseResult:
     taken = []
     who = f"the case {case.heading.name}"
     notes = []
+    unread = ""
     if expected in RETIRED_INVARIANTS:
         notes.append(f"{expected} is retired, so only the promises are judged")
         case = replace(case, breaks=None)
     steps = play_steps(player, script.steps, who, is_counterexample=expected is not None)
     for step, is_excused in steps:
         if isinstance(step, Serve):
+            unread = why_not_read(player) if is_excused else ""
             effect = NOT_DUE if is_excused else "the cluster goes on"
             taken.append(case_types.StepDone(wording.line_text(step), (effect,)))
             if is_excused:
@@ -230,7 +272,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
     mismatches = tuple(_wrong_replies(player, script, taken))
     notes += (f"the known fault {name}: {it.harm}" for name, it in player.known.items())
     notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))
-    return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes))
+    return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes), unread)
 
 
 def _wrong_replies(

@@ -1,0 +1,65 @@
+"""Tells a mistake in a case from a step that only this program does not lead to."""
+
+from collections.abc import Collection, Mapping
+
+from malachi_model.checker.conform.roles.envelopes import RECEIVED
+from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.target_cases import Script
+from malachi_model.checker.model.network.actions import Ask, DamageCopy, Deliver, Drop, MessageId
+from malachi_model.checker.model.network.codecs import Step, alternatives, message_id_text
+from malachi_model.checker.model.network.nodes import first_nodes
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve
+from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.target.messages import Message, Response
+from malachi_model.reference.target.values import Address
+
+CLIENT = "client"
+KINDS = tuple(kind.__name__ for kind in alternatives(Message))
+TAKEN: Mapping[str, Collection[str]] = {
+    **{role: {it.__name__ for it in alternatives(union)} for role, union in RECEIVED.items()},
+    CLIENT: {Response.__name__},
+}
+"""The kinds of messages that each role takes."""
+
+
+def check_message_ids(script: Script) -> None:
+    """Raise StepError for a step whose message could be in flight with no program."""
+    roles = {name: type(it).__name__.lower() for name, it in first_nodes(script.layout).items()}
+    gone: set[MessageId] = set()
+    for number, step in enumerate(script.steps, 1):
+        if isinstance(step, Ask):
+            roles.setdefault(step.request.client, CLIENT)
+        elif isinstance(step, Serve):
+            roles |= dict.fromkeys((*CLIENTS, READER, WRITER), CLIENT)
+        elif isinstance(step, Deliver | Drop):
+            takes_it = step in (Deliver(step.id), Drop(step.id))
+            if (flaw := _flaw_of(step.id, roles, gone if takes_it else ())) is not None:
+                raise StepError(number, f"{message_id_text(step.id)} is never in flight: {flaw}")
+            if takes_it:
+                gone.add(step.id)
+
+
+def _flaw_of(
+    message: MessageId, roles: Mapping[Address, str], gone: Collection[MessageId]
+) -> str | None:
+    for name in (message.sender, message.to):
+        if name not in roles:
+            return unknown("node or client", name, roles)
+    if message.kind not in KINDS:
+        return unknown("message", message.kind, KINDS, "malachi-model schema target")
+    if message.kind not in TAKEN[roles[message.to]]:
+        return f"a {roles[message.to]} takes no {message.kind}"
+    if message.number < 1:
+        return "messages are counted from 1"
+    if message in gone:
+        return "an earlier step has taken it, without is_repeated"
+    return None
+
+
+def depends_on_roles(player: Player, step: Step) -> bool:
+    """Return whether a step that cannot happen now could happen with another program."""
+    network = player.network
+    if isinstance(step, DamageCopy):
+        return step.broker in network.layout.brokers and step.broker not in network.stopped
+    return isinstance(step, Deliver | Drop) and step.id.sender in network.nodes
