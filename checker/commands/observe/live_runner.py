@@ -33,6 +33,7 @@ from malachi_model.checker.observe.live.scenarios.files import check_fit, load_s
 from malachi_model.checker.observe.live.scenarios.steps import ExpiredStep, Scenario
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, handle_signal
 from malachi_model.checker.support.wording import printable
@@ -329,6 +330,8 @@ async def _demo_testbed(
         expires = any(isinstance(each, ExpiredStep) for each in scenario.steps)
         retention_ms = SCENARIO_RETENTION_MS if expires else None
         wanted = replace(wanted, todays_repairs=asked.repairs, retention_ms=retention_ms)
+        if expires and settings.retention is None:
+            settings = replace(settings, retention=SCENARIO_RETENTION_MS / 1000)
     if asked.retention is not None:
         wanted = replace(wanted, retention_ms=ceil(asked.retention * 1000))
     if asked.tls:
@@ -353,9 +356,8 @@ def _write_reports(
     if asked.form == "json":
         output.write_json(formats.schema, formats.json(result))
     else:
-        is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
-        for line in formats.annotations(result) if is_in_action else ():
-            output.say(printable(line))
+        for line in formats.annotations(result) if is_on_github() else ():
+            output.say(line)
         for line in formats.lines(result):
             output.say("\n".join(live_report.wrap_line(printable(line))))
     for each in runs:

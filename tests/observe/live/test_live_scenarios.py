@@ -73,9 +73,11 @@ def on_demo(capsys, tmp_path):
 def written(tmp_path):
     """Writes a scenario whose steps come between a produce and a read."""
 
-    def write(*steps, top=""):
+    def write(*steps, top="", after=()):
         path = tmp_path / "mine.toml"
-        tables = ", ".join(f"{{ {each} }}" for each in ('produce = ["a"]', *steps, 'read = "r"'))
+        tables = ", ".join(
+            f"{{ {each} }}" for each in ('produce = ["a"]', *steps, 'read = "r"', *after)
+        )
         path.write_text(f'setup = "any"\nnodes = 3\n{top}\nsteps = [{tables}]\n')
         return path
 
@@ -226,6 +228,66 @@ def test_the_next_run_waits_for_a_node_that_starts_slowly(written, on_demo, monk
     assert (code, len(starting)) == (Exit.OK, 2)
 
 
+# What the readers see
+
+WIPE = 'fault = "wipe", only = "trial"', 'undo = "wipe", only = "trial"'
+EXPIRY = 'produce = ["big"], padding = 4000', 'expired = true, only = "trial"', 'produce = ["b"]'
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("after", "result"),
+    [
+        (WIPE, "shown"),
+        ((*WIPE, 'read = "r"'), "shown"),
+        (('fault = "kill", only = "trial"', 'undo = "kill", only = "trial"'), "not shown"),
+        (('fault = "kill", only = "trial"',), "undecided"),
+    ],
+    ids=["no-read", "old-reader", "harmless", "the-read-fails"],
+)
+def test_a_new_reader_follows_a_fault_that_no_reader_could_notice(after, result, written, on_demo):
+    _, report = on_demo(written(after=after), "--generation", "G1", patience=3)
+
+    assert report["result"] == result
+    assert all("a new reader" in each["steps"][-1]["text"] for each in report["runs"])
+
+
+def test_a_step_that_can_show_nothing_is_refused():
+    produce, read, expired = {"produce": ["a"]}, {"read": "r"}, {"expired": True}
+    fault = {"fault": "wipe", "only": "trial"}
+    for steps, said in (
+        ([expired, produce, fault, read], "nothing can expire"),
+        ([produce, read, expired, fault], "no record is left"),
+    ):
+        with pytest.raises(ValueError, match=said):
+            files.parse_scenario("mine", {"setup": "any", "steps": steps})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("generation", "result"), [("G1", "undecided"), ("G3", "not shown")])
+def test_a_record_whose_expiry_is_awaited_is_not_lost(generation, result, written, on_demo):
+    _, report = on_demo(written(*EXPIRY), "--repaired", "--generation", generation, patience=10)
+
+    assert (report["result"], report["runs"][1]["failure"]) == (result, None)
+
+
+def test_a_reader_that_skips_unreported_expiry_needs_the_age_limit(written, with_commands):
+    (code, _, err), _ = with_commands(written(*EXPIRY), generation="G1")
+
+    assert (code, "--retention" in err) == (Exit.USAGE, True)
+
+
+def test_an_error_replaces_the_page_of_an_earlier_run(written, on_demo, capsys, tmp_path):
+    page = tmp_path / "page.md"
+    on_demo(written('quiet = 0.1, only = "trial"'), "--markdown", page)
+    assert "not shown" in page.read_text()
+
+    live(capsys, tmp_path, "--demo", "--scenario", written(top="oops"), "--markdown", page)
+
+    assert page.read_text().startswith("## No result")
+    assert "not TOML" in page.read_text()
+
+
 # The user's commands
 
 FAULTS = """
@@ -338,6 +400,8 @@ def test_a_scenario_that_cannot_be_played_gets_one_line_and_runs_nothing(
     ("steps", "said"),
     [
         (["quiet = 1"], "there is no control"),
+        (['quiet = 1, only = "trial"', 'quiet = 1, only = "control"'], "there is no control"),
+        (['quiet = 1000000000, only = "trial"'], "up to a day"),
         (['quiet = 0, only = "trial"'], "in step 2, `quiet` has to be seconds"),
         (['quiet = 1, read = "r"'], "exactly one of"),
         (['run = "rm -r x"'], "exactly one of"),

@@ -12,6 +12,7 @@ from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
 from malachi_model.checker.observe.live.live_report import LiveResult, judge_run
 from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
 from malachi_model.checker.observe.live.scenarios.playing import Course, Player
+from malachi_model.checker.observe.live.scenarios.readers import skips_expired_records
 from malachi_model.checker.observe.live.scenarios.steps import FaultStep, Scenario, Variant
 from malachi_model.checker.support.exits import CommandError, Exit
 
@@ -176,6 +177,9 @@ async def _play(
     if scenario.roles and not client.names_primaries and not _has_primary_command(settings):
         said = f"no request of protocol {generation} names a segment's primary"
         raise CommandError(f"{said}: add the command `primary` to the file of --faults")
+    if settings.retention is None and not client.reports_expiry and skips_expired_records(scenario):
+        said = f"a reader skips expired records, which looks like a loss in protocol {generation}"
+        raise CommandError(f"{said}: give the cluster's age limit with --retention SECONDS")
     ran = RunFacts(topic, generation, [each.name for each in given], settings.seed)
     reshapes = any(isinstance(it, FaultStep) and it.range is not None for it in scenario.steps)
     recorder.begin(

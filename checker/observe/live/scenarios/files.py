@@ -3,13 +3,14 @@
 import os
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import fields
+from dataclasses import fields, replace
 from importlib.resources import files
 from pathlib import Path
 from typing import Any, NamedTuple, get_args
 
 from malachi_model.checker.observe.live.fault_commands import FaultPlan
 from malachi_model.checker.observe.live.scenarios import steps
+from malachi_model.checker.observe.live.scenarios.readers import with_final_reader
 from malachi_model.checker.observe.live.scenarios.steps import (
     FOLLOWER,
     PRIMARY,
@@ -120,11 +121,16 @@ def parse_scenario(name: str, content: Mapping[str, Any]) -> Scenario:
         except ValueError as error:
             raise ValueError(f"in step {number}, {error}") from None
     scenario = Scenario(name=name, **{**given, "steps": tuple(parsed)})
-    if not any(each.only for each in scenario.steps):
+    if _played_steps(scenario, "control") == _played_steps(scenario, "trial"):
         raise ValueError('there is no control: give the decisive step `only = "trial"`')
     for variant in get_args(Variant):
         _check_variant(scenario, variant)
-    return scenario
+        _check_effects(scenario, variant)
+    return with_final_reader(scenario)
+
+
+def _played_steps(scenario: Scenario, variant: Variant) -> list[AnyStep]:
+    return [replace(step, only=None) for _, step in scenario.steps_of(variant)]
 
 
 def _checked(table: Mapping[str, Any], known: list[str]) -> dict[str, Any]:
@@ -170,6 +176,23 @@ def _check_variant(scenario: Scenario, variant: Variant) -> None:
         is_read |= isinstance(step, steps.ReadStep)
     if not values or not is_read:
         raise ValueError(f"the {variant} has to produce records, and to read after the last ones")
+
+
+def _check_effects(scenario: Scenario, variant: Variant) -> None:
+    """Raise ValueError for a step that can have no effect, or none that anybody would see."""
+    numbered = list(scenario.steps_of(variant))
+    produces = [number for number, step in numbered if isinstance(step, steps.ProduceStep)]
+    last_read = max(number for number, step in numbered if isinstance(step, steps.ReadStep))
+    is_empty_for_good = False
+    for number, step in numbered:
+        where = f"in step {number} of the {variant},"
+        if isinstance(step, steps.ExpiredStep):
+            if number < produces[0]:
+                raise ValueError(f"{where} nothing can expire yet: produce a record first")
+            is_empty_for_good = number > produces[-1]
+        is_decisive = step.only or isinstance(step, FaultStep)
+        if is_decisive and is_empty_for_good and number > last_read:
+            raise ValueError(f"{where} no record is left to show harm: produce and read after it")
 
 
 def _nodes_needed(target: Target) -> int:
