@@ -5,10 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from malachi_model.checker.model.defects.target.seeding import TargetDefect
+from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run, shrink
 from malachi_model.checker.report import target_runs
 from malachi_model.checker.report.sequence_diagrams import sequence_mermaid
 from malachi_model.checker.report.target_diagrams import diagram_of_run
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.spec.clauses import sentence_of
 
 
@@ -18,6 +20,8 @@ class TargetResult:
 
     defect: TargetDefect
     run: Run
+    error: str | None = None
+    """Why its run could not be played, as when it calls a rule that an edit has changed."""
 
     @property
     def caught_by(self) -> str | None:
@@ -29,6 +33,8 @@ class TargetResult:
     def problem(self) -> str | None:
         """How the result differs from the recorded one, or None if they agree."""
         name, recorded = self.defect.name, self.defect.caught_by
+        if self.error is not None:
+            return f"{name} no longer fits the roles: {self.error}"
         if self.caught_by is None:
             run = self.defect.shown_in.arrange.__name__
             return f"{name} is not caught: no invariant breaks in the run {run}"
@@ -75,7 +81,10 @@ class TargetResult:
 
 def play_defect(defect: TargetDefect, *, is_shrunk: bool = False) -> TargetResult:
     """Play the run that shows a defect. Shrinking it for a reader takes up to a few seconds."""
-    run = defect.play()
+    try:
+        run = defect.play()
+    except ModelError as error:
+        return TargetResult(defect, Run(Player(defect.shown_in.layout), ()), str(error))
     if is_shrunk and defect.caught_by in run.broken:
         run = shrink(run, keeping=frozenset({defect.caught_by}))
     return TargetResult(defect, run)

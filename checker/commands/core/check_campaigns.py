@@ -58,11 +58,15 @@ class Campaigns:
     campaigns: list[Campaign] = field(default_factory=list)
     folder: Path | None = None
     """The folder to which a failing run is written, if any."""
+    first_seed: int = 0
+    near_failure: "ShrunkRun | None" = None
+    """A failing run near an edit, which is none of the fixed runs."""
 
     @property
     def failed_run(self) -> "ShrunkRun | None":
         """The scope that consists of the shrunk failing run, and its report."""
-        return next((each.failed_run for each in self.campaigns if each.failed_run), None)
+        failed = (each.failed_run for each in self.campaigns if each.failed_run)
+        return next(failed, self.near_failure)
 
     @property
     def results(self) -> "list[Sampled]":
@@ -71,16 +75,20 @@ class Campaigns:
 
     @property
     def begun_here(self) -> list[Protocol]:
-        """The protocols whose seed 0 is played here, and not by another shard."""
-        return [each.protocol for each in self.campaigns if 0 in each.seeds]
+        """The protocols whose first seed is played here, and not by another shard."""
+        return [each.protocol for each in self.campaigns if self.first_seed in each.seeds]
 
     @property
     def has_passed_documented_runs(self) -> bool:
         """Whether all runs of the documented protocol were played here, and none has failed."""
+        return self.has_passed(DOCUMENTED)
+
+    def has_passed(self, protocol: Protocol) -> bool:
+        """Return whether all runs of a protocol were played here, and none has failed."""
         return any(
             each.sampled.is_complete and each.sampled.tally.failing is None
             for each in self.campaigns
-            if each.protocol == DOCUMENTED and each.sampled and each.seeds.step == 1
+            if each.protocol == protocol and each.sampled and each.seeds.step == 1
         )
 
     def keep_share(self, shard: Shard) -> None:
@@ -154,7 +162,11 @@ class Campaigns:
         }
 
 
-def campaigns_for(level: Level, protocols: Sequence[Protocol], folder: Path | None) -> Campaigns:
+def campaigns_for(
+    level: Level, protocols: Sequence[Protocol], folder: Path | None, first_seed: int = 0
+) -> Campaigns:
     """Return the campaigns of a check of these protocols."""
-    campaigns = [Campaign(each, each.seeds(level)) for each in protocols]
-    return Campaigns([each for each in campaigns if each.seeds], folder)
+    campaigns = [
+        Campaign(each, range(first_seed, first_seed + len(each.seeds(level)))) for each in protocols
+    ]
+    return Campaigns([each for each in campaigns if each.seeds], folder, first_seed)

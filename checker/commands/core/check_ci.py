@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from junitparser import Skipped, TestCase
 
 from malachi_model.checker.commands.core import check_report
+from malachi_model.checker.commands.core.check_edit import EditCheck, probe_text
 from malachi_model.checker.commands.core.check_report import Searched, change_messages
 from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
 from malachi_model.checker.conform.reports.markdown import (
@@ -39,6 +40,7 @@ Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
 STOPPED = "the search ended before every state was judged"
 AS_RECORDED = "its size and goals are as recorded"
+NOT_AS_RECORDED = "The results differ from the recorded ones."
 LEFT_OUT = "The rest is left out, because GitHub shows no longer summary."
 
 
@@ -53,6 +55,7 @@ class Results(NamedTuple):
     """The edits that may have made it fail, the most likely first."""
     error: ErrorReport | None = None
     target_defects: Sequence[TargetResult] = ()
+    edit_check: EditCheck | None = None
 
 
 def write_ci_reports(
@@ -90,10 +93,23 @@ def junit_report(results: Results) -> str:
         name, kind = f"{played.defect.name} {played.defect.title}", "defects of the target"
         changes = [junit_failure(played.problem, "changed", edited)] if played.problem else []
         suites.setdefault(kind, []).append(junit_case(name, kind, *changes))
+    if results.edit_check is not None:
+        suites["edit"] = [_edit_test(results.edit_check)]
     for kind, names in results.unsearched.items():
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [junit_case(each, kind, Skipped(reason)) for each in names]
     return ci_formats.junit_xml(suites)
+
+
+def _edit_test(check: EditCheck) -> TestCase:
+    """Return the JUnit test case for the outcome of an edit."""
+    case, text = junit_case("the rules behave as recorded", "edit"), "\n".join(check.lines())
+    if check.outcome in {"not exercised", "unfinished"}:
+        case.result = [Skipped(check.sentence)]
+    elif check.exit_code:
+        case.result = [junit_failure(check.sentence, check.outcome, text)]
+    case.system_out = text
+    return case
 
 
 def _edits_text(edits: Sequence[Edit]) -> str:
@@ -134,7 +150,7 @@ def within_size_limit(parts: Iterable[str]) -> str:
 
 def markdown_summary(results: Results) -> Iterator[str]:
     """Yield the Markdown summary of a check in parts: single lines, and whole blocks of code."""
-    searched, expected, unsearched, verdict, edits, error, target_defects = results
+    searched, expected, unsearched, verdict, edits, error, target_defects, edit_check = results
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
@@ -143,6 +159,7 @@ def markdown_summary(results: Results) -> Iterator[str]:
     yield f"{counted(len(laws), 'invariant')} applied."
     if edits:
         yield from ("", escape(edits_sentence(edits)))
+    yield from _edit_section(edit_check)
     if error is not None:
         yield from ("", "### Error", "", "\n".join(code_block(error.text)))
     if left := [*undecided_lines(searched), *not_searched_lines(unsearched)]:
@@ -179,26 +196,56 @@ def _unreached_lines(searched: Searched) -> Iterator[str]:
             yield f"- {escape(f'{scope.name}: {names}')}"
 
 
-def annotations(searched: Searched, unsearched: Unsearched, edits: Sequence[Edit]) -> Iterator[str]:
+def _edit_section(check: EditCheck | None) -> Iterator[str]:
+    """Yield the part of the summary on an edit that breaks no invariant."""
+    if check is not None and check.outcome != "broken":
+        block = code_block("\n".join(check.lines()))
+        yield from ("", f"### The edit: {check.outcome}", "", "\n".join(block))
+
+
+def annotations(
+    searched: Searched,
+    unsearched: Unsearched,
+    edits: Sequence[Edit],
+    edit_check: EditCheck | None = None,
+) -> Iterator[str]:
     """Yield GitHub annotations: errors for what failed, and warnings for work without a verdict.
 
     GitHub shows only the first few of each kind, so the last of those counts the others.
     """
     left = (*undecided_lines(searched), *not_searched_lines(unsearched))
-    warnings = [(line, {"title": "Without a verdict"}) for line in left]
-    for level, found in (("error", list(_errors(searched, edits))), ("warning", warnings)):
+    warnings = [] if edit_check is None else list(_edit_warnings(edit_check))
+    warnings += [(line, {"title": "Without a verdict"}) for line in left]
+    is_changed = edit_check is not None and edit_check.outcome == "changed"
+    change = "\n".join(edit_check.lines()) if edit_check and is_changed else NOT_AS_RECORDED
+    for level, found in (("error", list(_errors(searched, edits, change))), ("warning", warnings)):
         for number, (said, properties) in enumerate(found[:ANNOTATIONS], 1):
             more = len(found) - ANNOTATIONS if number == ANNOTATIONS else 0
             rest = f"\n{more:,} more follow in the log" if more > 0 else ""
             yield github_annotation(level, said + rest, **properties)
 
 
-def _errors(searched: Searched, edits: Sequence[Edit]) -> Iterator[tuple[str, dict[str, Any]]]:
+def _edit_warnings(check: EditCheck) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the text and properties of a warning at each part of an edit that has shown nothing."""
+    if check.outcome == "same":
+        edit = check.edit.edits[0]
+        yield check.sentence, {"file": edit.path, "line": edit.line, "title": "No difference"}
+    elif check.outcome in {"changed", "not exercised"}:
+        for probe in check.unexercised():
+            yield (
+                probe_text(probe),
+                {"file": probe.path, "line": probe.line, "title": "Not exercised"},
+            )
+
+
+def _errors(
+    searched: Searched, edits: Sequence[Edit], change: str
+) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the text and properties of an error at the likeliest edit, and for each invariant."""
     broken_laws = check_report.broken_invariants(searched)
     for edit in edits[:1]:
         effects = [f"{each.law.name} is broken: {each.scope.command}" for each in broken_laws]
-        effect = effects[0] if effects else "The results differ from the recorded ones."
+        effect = effects[0] if effects else change
         said = f"{effect}\n{edits_sentence(edits)}"
         yield said, {"file": edit.path, "line": edit.line, "title": f"Edited: {edit.name}"}
     for broken in broken_laws:

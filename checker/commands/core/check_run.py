@@ -12,6 +12,8 @@ from malachi_model.checker.commands.core import check_report, check_summary, che
 from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.protocols import (
+    DOCUMENTED,
+    PROTOCOLS,
     RUNS,  # noqa: F401 - a released name
     TARGET_RUNS,  # noqa: F401 - a released name
     Protocol,
@@ -45,7 +47,11 @@ from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.recorded_rules import are_rules_edited, record_rules
+from malachi_model.checker.support.recorded_rules import (
+    are_rules_edited,
+    edited_files,
+    record_rules,
+)
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
@@ -55,6 +61,8 @@ if TYPE_CHECKING:
 
 SCOPES = ALL_SCOPES
 """The scopes from which a check takes those of its level."""
+EARLY_SHARE = 0.4
+"""With `--fail-fast`, this share of the runs near an edit may come before all else."""
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
 
@@ -196,6 +204,7 @@ class CheckRun(CheckState):
             record_rules()
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
+        self.find_edit()
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
             playing = self.remote_player()
             self.search_in_parallel(self.parallel_scopes(scopes), [] if playing else samples)
@@ -210,6 +219,7 @@ class CheckRun(CheckState):
                 self.try_excused_runs()
             if self.lists_branches and playing is None and self.can_use_cache:
                 self.untaken = self.searches.untaken_branches()
+            self.conclude_edit()
             if self.is_recording:
                 self.record_results()
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
@@ -218,6 +228,7 @@ class CheckRun(CheckState):
             if is_done and not (self.is_recording or self.is_broken or REQUEST.is_made):
                 self.play_defects()
             self.require_evidence(scopes)
+            self.finish_edit()
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
 
@@ -230,14 +241,17 @@ class CheckRun(CheckState):
         scopes = sorted(scopes, key=recorded_states)
         if self.is_fail_fast and (edited := self.edited_protocols()):
             samplers = [each.sampler() for each in edited]
+            self.play_near_edit(EARLY_SHARE)
             for is_edited in (True, False):
                 if not self.is_broken:
                     self.collect_results(
                         [each for each in scopes if (protocol_of(each) in edited) == is_edited],
                         [each for each in samples if (each.sampler in samplers) == is_edited],
                     )
+                self.play_near_edit()
         else:
             self.collect_results(scopes, samples)
+            self.play_near_edit()
         if self.is_broken and samples and not self.is_fail_fast:
             left = [each for each in scopes if each.name not in {*self.ahead, *self.overgrown}]
             self.collect_results(left, [])
@@ -247,9 +261,59 @@ class CheckRun(CheckState):
             complain(check_report.names_line(heading, [each.name for each in grown]))
             self.collect_results([] if self.is_broken else grown, [])
 
+    def find_edit(self) -> None:
+        """Prepare the check of an edit, if there is one. Of several shards, the first does it."""
+        if not (self.campaigns.begun_here and edited_files()):
+            return
+        from malachi_model.checker.commands.core.check_edit import EditCheck  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.support.rule_edits import rule_edit  # noqa: PLC0415 - as above
+
+        if (edit := rule_edit()) is None:
+            return
+        found = EditCheck(edit, self.campaigns.campaigns, self.options)
+        if found.runs or len(self.protocols) == len(PROTOCOLS):
+            self.edit_check = found
+        else:
+            complain("the edit of reference/ is not tried: it does not concern this protocol")
+
+    def play_near_edit(self, share: float = 1) -> None:
+        """Play the runs near the edit up to a share of their budget, unless harm is found."""
+        if self.edit_check is not None and not self.is_broken:
+            failure = self.edit_check.play(self.given["workers"], self.folder, share)
+            self.campaigns.near_failure = failure
+
+    def conclude_edit(self) -> None:
+        """Decide the outcome of the edit, once all that can break an invariant has run."""
+        if self.edit_check is not None:
+            is_stopped = any(report.stopped_by for _, report in self.reports)
+            self.edit_check.conclude(
+                is_broken=self.is_broken,
+                is_finished=not (REQUEST.is_made or self.error or is_stopped),
+                are_numbers_changed=any(check_report.recorded_mismatch(*it) for it in self.reports),
+            )
+
+    def finish_edit(self) -> None:
+        """Add the exit code of the edit to the check."""
+        if self.edit_check is not None:
+            self.exits.append(self.edit_check.exit_code)
+
+    def accept_rules(self) -> None:
+        """Record the rules, if this check has tried each edited file on its protocol."""
+        owners = {
+            next((it for it in PROTOCOLS if path.startswith(it.own_sources)), DOCUMENTED)
+            for path in (f"reference/{name}" for name in edited_files())
+        }
+        is_tried = self.edit_outcome not in {"not exercised", "unfinished"}
+        if is_tried and all(map(self.campaigns.has_passed, owners or [DOCUMENTED])):
+            record_rules()
+            if self.edit_check is not None:
+                self.edit_check.is_recorded = True
+
     def edited_protocols(self) -> list[Protocol]:
         """Return the protocols whose own sources are edited."""
         paths = [edit.path for edit in edited_definitions()]
+        if self.edit_check is not None:
+            paths += [edit.path for edit in self.edit_check.edit.edits]
         return [
             protocol
             for protocol in self.protocols
@@ -433,13 +497,13 @@ class CheckRun(CheckState):
         has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
         if has_failed:
             complain("nothing is recorded, because the check has failed")
-        elif REQUEST.is_made and are_rules_edited():
+        elif REQUEST.is_made and (are_rules_edited() or self.edit_check):
             complain("nothing is recorded, because the check of the edited rules was interrupted")
             has_failed = True
         elif warning := [*check_summary.added_harm_lines(self.reports, is_whole=True)]:
             complain(warning[0], warning[1:])
-        if not has_failed and self.campaigns.has_passed_documented_runs:
-            record_rules()
+        if not has_failed:
+            self.accept_rules()
         for at, (scope, report) in enumerate(self.reports):
             if not has_failed and record_sizes({scope.name: report}):
                 size = Size(report.states, report.transitions, report.depth)
@@ -528,6 +592,8 @@ class CheckRun(CheckState):
     def extra_json(self) -> dict[str, object]:
         """Return the JSON fields for defects, findings and random runs, as far as they ran."""
         content = (self.expected.as_json() if self.expected else {}) | self.campaigns.as_json()
+        if self.edit_check is not None:
+            content["edit"] = self.edit_check.as_json()
         if self.target_defects:
             content["target_defects"] = [it.as_json(has_trace=False) for it in self.target_defects]
         return content

@@ -20,6 +20,7 @@ from malachi_model.checker.support.error_reports import ErrorReport, error_repor
 from malachi_model.checker.support.exits import Exit, worst
 
 if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.check_edit import EditCheck
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
 
@@ -55,6 +56,8 @@ class CheckState:
     is_recording: bool = False
     records_rules: bool = False
     """Whether the current rules become the recorded ones before the check."""
+    skips_proof: bool = False
+    """Whether the proof is left out after an edit."""
     is_cached: bool = True
     has_records: bool = False
     """Whether defects and findings are searched too."""
@@ -64,6 +67,10 @@ class CheckState:
     """Whether to stop at the first broken invariant."""
     campaigns: Campaigns = field(default_factory=Campaigns)
     """The random runs, and their results."""
+    options: str = ""
+    """The options of the command that choose its random runs, each after a space."""
+    edit_check: "EditCheck | None" = None
+    """The check of the edit, if the rules differ from the recorded ones."""
     untaken: list[Branch] | None = None
     """The branches of the reference that no scope or random run has taken, if that is measured."""
     is_violation_shown: bool = False
@@ -104,7 +111,14 @@ class CheckState:
         is_broken = any(report.trace for _, report in self.reports) or any(
             each.complaints for each in self.seen.values()
         )
+        if self.verdict == "undetermined" and self.edit_outcome == "not exercised":
+            return "not exercised"
         return "changed" if worst(self.exits) is Exit.BROKEN and not is_broken else self.verdict
+
+    @property
+    def edit_outcome(self) -> str | None:
+        """The outcome of the edit, if one is checked."""
+        return None if self.edit_check is None else self.edit_check.outcome
 
     @property
     def is_broken(self) -> bool:
@@ -129,6 +143,8 @@ class CheckState:
         if self.edited is None:
             has_failed = Exit.BROKEN in self.exits or bool(self.error and self.error.rule)
             self.edited = check_report.suspected_edits(self.reports) if has_failed else []
+            if has_failed and not self.edited and self.edit_check is not None:
+                self.edited = self.edit_check.edit.edits
         return self.edited
 
     def note_error(self, error: BaseException) -> ErrorReport:

@@ -29,7 +29,7 @@ def report_lines(
         from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
 
         left = {} if is_cut_short and not skipped else unsearched
-        yield from annotations(run.reports, left, run.suspected_edits())
+        yield from annotations(run.reports, left, run.suspected_edits(), run.edit_check)
     yield from _difference_lines(run) if run.is_named else _scope_lines(run)
     has_rows = run.is_named or run.is_verbose
     if has_rows and any(scope.mode == "authoritative" for scope, _ in run.reports):
@@ -55,6 +55,8 @@ def report_lines(
         yield from (f"not judged: {law}" for law in scope.without)
     if run.display_verdict == "changed":
         yield from check_report.edit_lines(run.suspected_edits())
+    if run.edit_check is not None:
+        yield from run.edit_check.lines()
     yield _totals_line(run)
     yield from notices
     is_alone = run.is_named and len(run.reports) == 1
@@ -90,6 +92,8 @@ def _record_lines(run: CheckState) -> Iterator[str]:
     command = " ".join(["malachi-model check", *names, "--record"])
     warning = [*check_summary.added_harm_lines(run.reports, is_whole=run.is_verbose)]
     yield from warning
+    if run.edit_check is not None and not warning:
+        return  # the report on the edit names the command
     condition = "Only if you can explain that" if warning else "If that is meant"
     yield f"{condition}, record the numbers: {command}"
 

@@ -20,8 +20,10 @@ from malachi_model.checker.support.exits import CommandError
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Sampled
     from malachi_model.checker.model.sampling.campaign import Sampler, Tally
+    from malachi_model.checker.model.sampling.near_edit import Watcher
     from malachi_model.checker.report.expectations import ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
+    from malachi_model.checker.support.rule_edits import RuleEdit
 
 RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
@@ -87,6 +89,10 @@ class Protocol(ABC):
     @abstractmethod
     def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
         """Return the result of its random runs, which shrinks, shows and saves a failing one."""
+
+    def watcher(self, _edit: "RuleEdit", /) -> "Watcher | None":
+        """Return what plays its runs near an edit; None if the edit cannot concern it."""
+        return None
 
     def expected_searches(self) -> "list[ExpectedSearch]":
         """Return its defects and findings that a search has to show."""
@@ -159,6 +165,13 @@ class _Target(Protocol):
         from malachi_model.checker.commands.core.random_runs import TargetSampled
 
         return TargetSampled(self.adjective, self.options, tally, is_complete)
+
+    def watcher(self, edit: "RuleEdit", /) -> "Watcher | None":
+        from malachi_model.checker.commands.core.random_runs import TARGET_SAMPLER
+        from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
+
+        is_concerned = TargetWatcher.is_concerned(edit)
+        return TargetWatcher(edit, TARGET_SAMPLER.roles) if is_concerned else None
 
     def play_defects(self) -> "list[TargetResult]":
         from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS

@@ -8,7 +8,7 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import count, takewhile
 from pathlib import Path
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from malachi_model.checker.commands.core.check_report import edit_lines, failure_lines
 from malachi_model.checker.model.cluster.cluster import ACTS
@@ -118,6 +118,15 @@ class ShrunkRun(NamedTuple):
         return self.report.trace
 
 
+class NearFailure(NamedTuple):
+    """A failing run near an edit, which its seed alone does not play again."""
+
+    shrunk: Any
+    """The run in the form that the protocol's sampler shrinks it to."""
+    again: str
+    """The command that finds it again."""
+
+
 @dataclass(frozen=True)
 class Sampled(ABC):
     """The result of one command's random runs of one protocol."""
@@ -132,15 +141,20 @@ class Sampled(ABC):
     is_complete: bool
     """Whether all runs that were asked for have ended."""
     repairs: tuple[str, ...] = ()
+    near: NearFailure | None = None
 
     @property
     def again(self) -> str:
         """The command that plays the failing run again."""
+        if self.near is not None:
+            return self.near.again
         return f"malachi-model simulate{self.options} --seed {self.tally.failing} --walks 1"
 
     @property
     def sentence(self) -> str:
         """What the scope of the failing run is."""
+        if self.near is not None:
+            return "a random run near the edit, shrunk"
         return f"the random run of seed {self.tally.failing}, shrunk"
 
     def shrink_failure(self) -> ShrunkRun | None:
@@ -204,7 +218,8 @@ class ClusterSampled(Sampled):
     unit = "act"
 
     def _shrunk_scope(self, seed: int) -> Scope:
-        run = ClusterSampler(frozenset(self.repairs)).shrink_run(seed)
+        sampler = ClusterSampler(frozenset(self.repairs))
+        run = self.near.shrunk if self.near else sampler.shrink_run(seed)
         # A search judges more invariants than most random runs do, so it can fail before the end.
         if (trace := search(self._scope_of(run).build()).trace) is not None:
             run = replace(run, steps=run.steps[: len(trace.moves)] or run.steps)
@@ -273,10 +288,11 @@ class TargetSampled(Sampled):
             yield f'  Known too: {", ".join(others)}. See "Known faults" in spec/target.md.'
 
     def _shrunk_scope(self, seed: int) -> Scope:
-        run = TARGET_SAMPLER.shrink_run(seed)
+        run = self.near.shrunk if self.near else TARGET_SAMPLER.shrink_run(seed)
         if not run.broken:
             raise InternalError(f"the random run of seed {seed} fails, but not a second time")
-        model = model_of_run(f"target-seed-{seed}", run, target_runs.script_lines(run))
+        name = "target-near-the-edit" if self.near else f"target-seed-{seed}"
+        model = model_of_run(name, run, target_runs.script_lines(run))
         return Scope(
             model.name,
             self.sentence,

@@ -88,6 +88,7 @@ class Codecs:
         self._known: dict[object, Codec[Any]] = {
             int: wire_codecs.integer_codec(int),
             str: wire_codecs.string_codec(str),
+            float: NUMBER,
             bool: wire_codecs.boolean,
             bytes: wire_codecs.named_codec("Bytes", BYTES, self.book),
             MessageId: wire_codecs.named_codec("MessageId", MESSAGE_ID, self.book),
@@ -108,6 +109,8 @@ class Codecs:
             return wire_codecs.named_codec(UNIONS[kind], codec, self.book)
         if origin in {Union, UnionType}:
             return self._union(args)
+        if origin is Literal:
+            return _words(args)
         if origin is tuple:
             is_list = args[-1] is ...
             return wire_codecs.list_of(self.of(args[0])) if is_list else _row([*map(self.of, args)])
@@ -128,8 +131,12 @@ class Codecs:
             return _tagged_union({each: self.of(each) for each in members})
         constants: list[Term] = [None] if NoneType in members else []
         constants += [word for it in members if get_origin(it) is Literal for word in get_args(it)]
-        (other,) = (it for it in members if it is not NoneType and get_origin(it) is not Literal)
-        codec = self.of(other)
+        others = [it for it in members if it is not NoneType and get_origin(it) is not Literal]
+        if not others:
+            return _words(constants)
+        if len(others) > 1 and not TAGGED.issuperset(others):
+            raise TypeError(f"JSON cannot tell {others} apart: give each a field of its own")
+        codec = self._union(others) if len(others) > 1 else self.of(others[0])
         return Codec(
             lambda value: value if value in constants else codec.encode(value),
             lambda term, path: term if term in constants else codec.decode(term, path),
@@ -189,6 +196,17 @@ def _tagged_union(codecs: Mapping[type, Codec[Any]]) -> Codec[Any]:
 
     schema = {"oneOf": [each.used() for each in codecs.values()]}
     return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
+
+
+def _words(words: Sequence[Term]) -> Codec[Term]:
+    """Return the codec of some constants."""
+
+    def decode(term: Term, path: str) -> Term:
+        if term not in words:
+            raise terms.wrong_value(path, f"one of {', '.join(map(str, words))}", term)
+        return term
+
+    return Codec(lambda word: word, decode, {"enum": list(words)})
 
 
 def _row(codecs: Sequence[Codec[Any]]) -> Codec[tuple[Any, ...]]:
@@ -269,6 +287,15 @@ def _decode_bytes(term: Term, path: str) -> bytes:
     return wire_codecs.blob.decode(term, path)
 
 
+def _decode_number(term: Term, path: str) -> float:
+    try:
+        return float(terms.text(term, path))
+    except ValueError:
+        raise terms.wrong_value(path, 'a number in a string, such as "0.5"', term) from None
+
+
+NUMBER: Codec[float] = Codec(repr, _decode_number, {"type": "string"})
+"""A float is written as a string, because all numbers in our files are integers."""
 BYTES = Codec(_encode_bytes, _decode_bytes, schemas.any_of(schemas.WORD, wire_codecs.blob.schema))
 ID_FORM = re.compile(r"(\S+) -> (\S+): ([A-Za-z]+) #([0-9]{1,9})")
 

@@ -5,6 +5,7 @@ A message is named by its class, so that a reader finds it in `reference/target/
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields
+from textwrap import shorten
 
 from malachi_model.checker.model.network import actions as acts
 from malachi_model.checker.model.network.new_settings import new_settings
@@ -18,10 +19,12 @@ from malachi_model.checker.model.network.truth import (
     request_name,
     segment_name,
 )
+from malachi_model.checker.support.differences import Names, shown
 from malachi_model.checker.support.wording import counted, printable, step_lines
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import (
     Address,
+    Disk,
     Log,
     Policy,
     RequestId,
@@ -31,9 +34,25 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Created, Ok, Refusal
-from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record, SegmentId
+
+NAMES: Names = {
+    SegmentId: segment_name,
+    RangeId: range_name,
+    RequestId: request_name,
+    Disk: disk_name,
+}
+"""Ids are printed as in the steps of a run."""
+LONGEST = 70
+"""The most characters that are printed of one value."""
 
 # Values.
+
+
+def value_text(value: object) -> str:
+    """Describe any value in brief, such as a field of a message that has no words of its own."""
+    names = {**NAMES, Segment: segment_text, Span: _span}
+    return shorten(shown(value, names=names), LONGEST, placeholder=" ...")
 
 
 def offsets_text(start: int, end: int) -> str:
@@ -215,8 +234,12 @@ def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one c
             return f"of {topic.name}{_for(request)}, {topic_text(topic)}"
         case m.Moved(request, ring):
             return f"to the ring {_names(ring)}{_for(request)}"
-        case m.ListCopies() | m.ListTopics() | m.Joined():
+        case m.ListTopics():
             return ""
+        case _:
+            return ", ".join(
+                f"{it.name} {value_text(getattr(message, it.name))}" for it in fields(message)
+            )
 
 
 def envelope_text(sender: Address, to: Address, message: m.Message) -> str:

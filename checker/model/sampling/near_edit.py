@@ -86,6 +86,9 @@ class Watcher(Protocol):
     def watch(self, trial: Trial) -> Observation:
         """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
 
+    def shrink_trial(self, trial: Trial) -> object:
+        """Return a short form of a failing run, as the protocol's sampler does for a seed."""
+
 
 class _Places:
     """Places with their runs, by kind and context."""
@@ -100,7 +103,8 @@ class _Places:
         kept = self.kinds.setdefault(place.kind, {}).setdefault(place.context, [])
         if all(other.seed != trial.seed for other, _ in kept):
             kept.append((trial, place))
-            del kept[:-KEPT]
+            kept.sort(key=lambda each: each[1].at)  # an early place is cheap to go back to
+            del kept[KEPT:]
 
     def draw(self) -> Trial:
         """Return a run that goes on from a place, most likely one that was seldom tried."""
@@ -140,7 +144,7 @@ class NearEdit:
 
     def play_round(self, most: int, workers: int) -> None:
         """Play the next runs, up to the first that breaks an invariant, or an interrupt."""
-        trials = [self._draw() for _ in range(min(most, ROUND))]
+        trials = [self.next_trial() for _ in range(min(most, ROUND))]
         ended: dict[int, Observation] = {}
         counted = 0
         with collector_paused():
@@ -152,7 +156,8 @@ class NearEdit:
                     if self.tally.failing is not None or REQUEST.is_made:
                         return
 
-    def _draw(self) -> Trial:
+    def next_trial(self) -> Trial:
+        """Draw a run: one that goes back to a place, or that of the next seed."""
         dice, differing, others = self._dice, self._differing, self._others
         if dice.random() >= FRESH:
             if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):

@@ -1,0 +1,98 @@
+"""Does `check` tell a harmful change of the design from a correct one?
+
+    python -m bench.design_changes [PATCH_OR_FOLDER...] [--first-seeds N...] [--protocol NAME]
+
+Each patch is applied to `reference/` of a copy of the source, and the rest of it is left out. A row
+has the outcome, the exit code and the CPU time of `check -x --no-proof`. The copy has one cache, so
+only the first check that gets to an unaffected protocol pays for it.
+"""
+
+import argparse
+import json
+import shutil
+import subprocess
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import product
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from bench.blind_defects import cpu_seconds_of_children
+from bench.checkouts import ROOT, Checkout
+
+PATCHES = ROOT / "tests/data/design_changes"
+
+
+class PatchError(Exception):
+    """A patch does not fit the rules."""
+
+
+@contextmanager
+def patched(copy: Checkout, patch: Path) -> Iterator[None]:
+    """Apply a patch to the rules of a copy for a while. Raises PatchError."""
+    rules, kept = copy.root / "reference", copy.root.parent / "unpatched"
+    rules.rename(kept)
+    try:
+        shutil.copytree(kept, rules, ignore=shutil.ignore_patterns("__pycache__"))
+        command = ["git", "apply", "-C1", "--include=reference/*", str(patch.resolve())]
+        done = subprocess.run(command, cwd=copy.root, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise PatchError(done.stderr.strip().splitlines()[-1])
+        yield
+    finally:
+        shutil.rmtree(rules)
+        kept.rename(rules)
+
+
+def outcome_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
+    """Return the outcome of a check, and a few words on its evidence."""
+    report = json.loads(done.stdout or "{}")
+    if "error" in report or "verdict" not in report:
+        return "error", done.stderr.strip().partition("\n")[0]
+    edit = report.get("edit", {"outcome": "no edit", "protocols": []})
+    runs, mattered = (sum(each[key] for each in edit["protocols"]) for key in ("runs", "mattered"))
+    broken = [
+        f"{scope['trace']['law']['name']} in {scope['name'][:30]}"
+        for scope in report["scopes"]
+        if "trace" in scope
+    ]
+    return edit["outcome"], "; ".join([*broken[:1], f"mattered in {mattered} of {runs} runs"])
+
+
+def main() -> None:
+    """Print a row for each patch and first seed, and the number of each outcome."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("paths", nargs="*", type=Path, default=[PATCHES], metavar="PATCH_OR_FOLDER")
+    parser.add_argument("--first-seeds", nargs="+", type=int, default=[0], metavar="N")
+    parser.add_argument("--protocol", help="check only this protocol")
+    parser.add_argument("--workers", default="1", help="the cores of each check")
+    given = parser.parse_args()
+    patches = [
+        patch
+        for path in given.paths
+        for patch in (sorted(path.glob("*.patch")) if path.is_dir() else [path])
+    ]
+    if not patches:
+        parser.error("there is no file *.patch")
+    command = ["check", "-x", "--no-proof", "--format", "json", "--workers", given.workers]
+    command += ["--protocol", given.protocol] if given.protocol else []
+    outcomes: Counter[str] = Counter()
+    with TemporaryDirectory() as folder:
+        copy = Checkout(Path(folder))
+        for patch, seed in product(patches, given.first_seeds):
+            begun = cpu_seconds_of_children()
+            try:
+                with patched(copy, patch):
+                    done = copy.run(*command, "--first-seed", str(seed))
+                (outcome, evidence), code = outcome_of(done), str(done.returncode)
+            except PatchError as error:
+                outcome, evidence, code = "does not fit", str(error), "-"
+            outcomes[outcome] += 1
+            row = f"{patch.stem:<32} seed {seed:<8} {outcome:<13} exit {code}"
+            print(f"{row} {cpu_seconds_of_children() - begun:4.0f} CPU s  {evidence}", flush=True)
+    print(", ".join(f"{count} {outcome}" for outcome, count in outcomes.most_common()))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,219 @@
+"""What `check` does after an edit of the rules: further runs near the edit, and their outcome."""
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Literal
+
+from malachi_model.checker.commands.core.check_campaigns import Campaign
+from malachi_model.checker.commands.core.check_report import names_line
+from malachi_model.checker.commands.core.protocols import Protocol
+from malachi_model.checker.commands.core.random_runs import NearFailure, ShrunkRun
+from malachi_model.checker.model.sampling.campaign import Tally
+from malachi_model.checker.model.sampling.near_edit import Difference, NearEdit
+from malachi_model.checker.support.edit_probes import Probe, unexercised
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import progress_line
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.checker.support.wording import counted
+
+Outcome = Literal["broken", "changed", "not exercised", "same", "unfinished"]
+EXITS: dict[Outcome, Exit] = {
+    "broken": Exit.BROKEN,
+    "changed": Exit.BROKEN,
+    "not exercised": Exit.UNDETERMINED,
+    "same": Exit.OK,
+    "unfinished": Exit.UNFINISHED,
+}
+SENTENCES: dict[Outcome, str] = {
+    "broken": "With the edit, a run breaks an invariant.",
+    "changed": "The edit changes behaviour, and no harm was found.",
+    "not exercised": "No result differed, but part of the edit never ran.",
+    "same": "All edited code ran, and no result ever differed from that of the recorded rules.",
+    "unfinished": "The check of the edit did not finish.",
+}
+BUDGET = 1.5
+"""The runs near an edit, as a multiple of a protocol's fixed runs. Protocols share this budget."""
+MOST = 8
+"""The most lines that the text lists as not exercised."""
+
+
+@dataclass(slots=True)
+class EditRuns:
+    """The runs of one protocol near the edit."""
+
+    protocol: Protocol
+    near: NearEdit
+    budget: int
+
+    def as_json(self) -> dict[str, object]:
+        """Return its entry in a JSON report."""
+        tally = self.near.tally
+        return {
+            "protocol": self.protocol.name,
+            "runs": tally.runs,
+            "mattered": tally.mattered,
+            "difference": tally.difference and tally.difference._asdict(),
+            "false_guarantee": tally.false_guarantee,
+        }
+
+
+class EditCheck:
+    """The check of one edit, on the protocols that it concerns."""
+
+    def __init__(self, edit: RuleEdit, campaigns: Sequence[Campaign], options: str) -> None:
+        """`options` are those of the command that choose its runs, each after a space."""
+        self.edit, self.options = edit, options
+        watchers = [(each, each.protocol.watcher(edit)) for each in campaigns]
+        concerned = [(campaign, watcher) for campaign, watcher in watchers if watcher is not None]
+        self.runs = [
+            EditRuns(
+                campaign.protocol,
+                NearEdit(watcher, campaign.seeds.stop),
+                math.ceil(BUDGET * (campaign.seeds.stop - campaign.seeds.start) / len(concerned)),
+            )
+            for campaign, watcher in concerned
+        ]
+        self._taken_by_imports = set(edit.taken)
+        self.outcome: Outcome = "unfinished"
+        self.is_recorded = False
+        """Whether this check has accepted the edit."""
+
+    def play(self, workers: int, folder: Path | None, share: float = 1) -> ShrunkRun | None:
+        """Play rounds until a share of the budget is spent. Return any failing run, shrunk."""
+        with progress_line() as show:
+            while due := [it for it in self.runs if it.near.tally.runs < share * it.budget]:
+                for each in due:
+                    if REQUEST.is_made:
+                        return None
+                    each.near.play_round(each.budget - each.near.tally.runs, workers)
+                    if each.near.tally.failing is not None:
+                        return self._shrunk_failure(each, folder)
+                if show is not None:
+                    played = sum(it.near.tally.runs for it in self.runs)
+                    show(f"{played:,} of {sum(it.budget for it in self.runs):,} runs near the edit")
+        return None
+
+    def _shrunk_failure(self, failed: EditRuns, folder: Path | None) -> ShrunkRun | None:
+        trial = failed.near.tally.failing
+        assert trial is not None
+        again = f"malachi-model check -x{self.options}"
+        sampled = replace(
+            failed.protocol.sampled(Tally(failing=trial.seed), is_complete=False),
+            near=NearFailure(failed.near.watcher.shrink_trial(trial), again),
+        )
+        failure = sampled.shrink_failure()
+        if failure is not None and folder is not None:
+            sampled.save(failure, folder)
+        return failure
+
+    def conclude(self, *, is_broken: bool, is_finished: bool, are_numbers_changed: bool) -> None:
+        """Decide the outcome, given what the rest of the check has found."""
+        if is_broken:
+            self.outcome = "broken"
+        elif not is_finished or any(it.near.tally.runs < it.budget for it in self.runs):
+            self.outcome = "unfinished"
+        elif are_numbers_changed or self.differences():
+            self.outcome = "changed"
+        else:
+            self.outcome = "not exercised" if self.unexercised() else "same"
+
+    @property
+    def exit_code(self) -> Exit:
+        """The exit code that the outcome asks for."""
+        return Exit.OK if self.is_recorded else EXITS[self.outcome]
+
+    @property
+    def sentence(self) -> str:
+        """The outcome in words."""
+        return SENTENCES[self.outcome]
+
+    def differences(self) -> list[Difference]:
+        """Return one step that the edit changes, if there is one, and each changed declaration."""
+        steps = [it.near.tally.difference for it in self.runs if it.near.tally.difference]
+        return steps[:1] + [
+            Difference(f"{edit.name} ({edit.path}:{edit.line})", was.splitlines(), now.splitlines())
+            for edit, was, now in self.edit.declarations()
+        ]
+
+    def unexercised(self) -> list[Probe]:
+        """Return the parts of the edit that no run near it has exercised."""
+        taken = self._taken_by_imports.union(*(each.near.tally.taken for each in self.runs))
+        return unexercised(self.edit.probes, taken)
+
+    def lines(self) -> Iterator[str]:
+        """Yield the report on the edit. That of a broken invariant is its counterexample."""
+        if self.outcome == "broken":
+            yield from (_runs_line(each) for each in self.runs if each.near.tally.failing)
+            return
+        yield self.sentence
+        yield from map(_runs_line, self.runs)
+        if self.outcome == "unfinished":
+            return
+        for step, before, after in self.differences():
+            yield f"  {step}"
+            yield from (f"    before: {line}" for line in before)
+            yield from (f"    after:  {line}" for line in after)
+        if missed := self.unexercised():
+            yield "No random run exercised this:"
+            yield from (f"  {probe_text(each)}" for each in missed[:MOST])
+            if missed[MOST:]:
+                yield f"  and {len(missed) - MOST} more; --format json lists them"
+        for each in self.runs:
+            if (news := each.near.tally.false_guarantee) is not None:
+                yield f"No harm, but the proof needs another guarantee: {news}."
+        yield from self._advice()
+
+    def _advice(self) -> Iterator[str]:
+        if self.outcome == "changed" and (clauses := self.edit.clauses()):
+            yield names_line("Clauses to update in spec/: ", clauses)
+        if self.outcome == "same":
+            yield "That is right for a refactoring. If you meant more, the runs have not tried it."
+        if self.is_recorded:
+            yield "The edited rules are now the recorded ones."
+        elif self.outcome == "not exercised":
+            yield "More runs: add --deep. To accept it untried: malachi-model check --record-rules"
+        else:
+            yield "To accept the edit: malachi-model check --record"
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the value of the field `edit` in a JSON report."""
+        is_cut_short = self.outcome in {"broken", "unfinished"}
+        return {
+            "outcome": self.outcome,
+            "is_recorded": self.is_recorded,
+            "definitions": [each.as_json() for each in self.edit.edits],
+            "clauses": self.edit.clauses(),
+            "protocols": [each.as_json() for each in self.runs],
+            "declarations": [
+                {"name": edit.name, "before": before, "after": after}
+                for edit, before, after in self.edit.declarations()
+            ],
+            "not_exercised": [] if is_cut_short else [*map(_probe_json, self.unexercised())],
+        }
+
+
+def _runs_line(runs: EditRuns) -> str:
+    tally = runs.near.tally
+    played = f"{counted(tally.runs, 'run')} of the {runs.protocol.adjective} protocol"
+    if tally.failing is not None:
+        return f"Near the edit: {played}. The last one breaks an invariant."
+    return f"Near the edit: {played}. A step had another result in {tally.mattered:,} of them."
+
+
+def probe_text(probe: Probe) -> str:
+    """Say where a part of the edit is, and what no run has done there."""
+    version = ", before the edit" if probe.is_recorded else ""
+    return f"{probe.path}:{probe.line} in {probe.function}{version}: {probe.missing}"
+
+
+def _probe_json(probe: Probe) -> dict[str, object]:
+    return {
+        "file": probe.path,
+        "line": probe.line,
+        "function": probe.function,
+        "missing": probe.missing,
+        "is_removed": probe.is_recorded,
+    }

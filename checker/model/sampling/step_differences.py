@@ -1,0 +1,82 @@
+"""Says how two results of one step of a role differ."""
+
+from collections.abc import Callable, Hashable, Iterator
+from dataclasses import fields
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.nodes import Node
+from malachi_model.checker.model.network.wording import NAMES, envelope_text, value_text
+from malachi_model.checker.model.sampling.near_edit import Difference
+from malachi_model.checker.support.differences import differences
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address
+
+MOST = 4
+"""The most messages, and the most fields, that are printed of one result."""
+
+
+class Stepped(NamedTuple):
+    """What a role has returned."""
+
+    node: Node
+    sends: Sends
+
+
+Result = Stepped | None
+"""None if the role cannot take the step, as the recorded one cannot at a new kind of message."""
+
+
+def result_of(step: Callable[..., tuple[Node, Sends]], *arguments: object) -> Result:
+    """Take a step outside any run."""
+    try:
+        node, sends = step(*arguments)
+        return Stepped(node, tuple(sends))
+    except Exception:  # noqa: BLE001 - a run that comes to this step reports an edited role's error
+        return None
+
+
+def kind_of_difference(before: Result, after: Result) -> Hashable:
+    """Return the kinds of the messages that only one result has, and the fields that differ."""
+    if before is None or after is None:
+        return before is None
+    names = (each.name for each in fields(after.node))
+    return (
+        frozenset(type(message).__name__ for _, message in _own_sends(before, after)),
+        frozenset(type(message).__name__ for _, message in _own_sends(after, before)),
+        tuple(it for it in names if getattr(before.node, it) != getattr(after.node, it)),
+    )
+
+
+def difference_of(step: str, node: Address, before: Result, after: Result) -> Difference:
+    """Return in words what only the recorded role does in a step, and only the edited one."""
+    return Difference(step, [*_own_lines(node, before, after)], [*_own_lines(node, after, before)])
+
+
+def _own_sends(own: Stepped, other: Stepped) -> Sends:
+    return tuple(each for each in own.sends if each not in other.sends)
+
+
+def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
+    if own is None:
+        yield f"{node} cannot take this step"
+        return
+    if other is None:
+        yield f"{node} takes this step"
+        other = Stepped(own.node, ())
+    sends, others = _own_sends(own, other), _own_sends(other, own)
+    if not (sends or others) and own.sends != other.sends:
+        sends = own.sends  # they differ in order or in number
+    if others and not sends:
+        yield "sends no such message"
+    alike = {envelope_text(node, *each): each[1] for each in others}
+    for to, message in sends[:MOST]:
+        text = envelope_text(node, to, message)
+        yield ", ".join([f"sends {text}", *_field_lines(message, alike.get(text, message), "")])
+    if sends[MOST:]:
+        yield f"and {len(sends) - MOST} more"
+    yield from _field_lines(own.node, other.node, node)
+
+
+def _field_lines(own: object, other: object, path: str) -> Iterator[str]:
+    for change in differences(own, other, path, NAMES)[:MOST]:
+        yield f"{change.path} is {value_text(change.before)}"

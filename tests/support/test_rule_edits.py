@@ -1,0 +1,108 @@
+"""The two copies of an edit, and the probes in its edited parts."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from malachi_model.checker.support.edit_probes import unexercised
+from malachi_model.checker.support.recorded_rules import current_sources
+from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.reference.target import closing, store, vnode
+from malachi_model.reference.target.values import Disk, Segment
+from malachi_model.spec.maps import Map
+
+RULE = SimpleNamespace(
+    __module__="malachi_model.reference.toy", __name__="rule", __qualname__="rule"
+)
+PLAIN = "def rule(n):\n    return n\n"
+GUARDED = "def rule(n):\n    if n > 5:\n        return 0\n    return n\n"
+
+
+def toy_edit(before, after):
+    return RuleEdit({"toy.py": before.encode()}, {"toy.py": after.encode()})
+
+
+def results(edit, value):
+    return [copy.counterpart(RULE)(value) for copy in (edit.recorded, edit.current)]
+
+
+def missing(edit, *values):
+    for value in values:
+        results(edit, value)
+    return [(each.line, each.missing) for each in unexercised(edit.probes, edit.taken)]
+
+
+@pytest.mark.parametrize("versions", [(PLAIN, GUARDED), (GUARDED, PLAIN)], ids=["new", "removed"])
+def test_a_guard_is_exercised_once_it_has_been_true_and_false(versions):
+    edit = toy_edit(*versions)
+
+    assert missing(edit) == [(1, "never called")]
+    assert missing(edit, 1) == [(2, "`n > 5` was never true"), (3, "this line never ran")]
+    assert missing(edit, 6) == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "return 0 if n == 9 else n",
+        "return n < 0 or n == 9",
+        "return [n for _ in 'a' if n == 9]",
+        "match n:\n        case int() if n == 9: return 0",
+        "while n == 9: n = 0",
+    ],
+)
+def test_each_kind_of_condition_is_probed(body):
+    edit = toy_edit(PLAIN, f"def rule(n):\n    {body}\n")
+
+    assert missing(edit, -1, 1)[0][1] == "`n == 9` was never true"
+    assert missing(edit, 9) == []
+
+
+def test_no_run_has_to_reach_an_unedited_branch_or_a_raise():
+    after = GUARDED.replace(
+        "    return n", "    if n < 0:\n        raise ValueError\n    return +n"
+    )
+
+    assert missing(toy_edit(GUARDED, after), 1) == []
+
+
+def test_comments_and_types_are_no_edit():
+    assert not toy_edit(PLAIN, 'def rule(n: int):\n    """Why."""\n    return n  # so\n').edits
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("LIMIT = 1", "LIMIT = 2"), ("from math import e as LIMIT", "from math import pi as LIMIT")],
+)
+def test_an_edited_constant_or_import_shows_in_its_users(before, after):
+    user = "\ndef rule(n):\n    '''[TGT-3]'''\n    return LIMIT\n"
+    edit = toy_edit(before + user, after + user)
+
+    assert edit.affects(RULE)
+    assert not edit.is_all_probed
+    assert len(set(results(edit, 0))) == 2
+    assert edit.clauses() == ["TGT-3"]
+
+
+def test_a_changed_default_is_a_difference_and_a_new_field_is_none_yet():
+    before = "class Toy:\n    size: int = 1\n"
+
+    assert [it[1:] for it in toy_edit(before, before.replace("1", "2")).declarations()] == [
+        ("1", "2")
+    ]
+    assert toy_edit(before, before + "    more: int = 0\n").declarations() == []
+
+
+@pytest.mark.slow
+def test_each_copy_runs_its_own_property_on_the_shared_class():
+    sources = current_sources()
+    values = sources["target/values.py"].replace(b"// 2 + 1", b"// 2")
+    edit = RuleEdit(sources, {**sources, "target/values.py": values})
+    disks = tuple(Disk(name, 0) for name in "abc")
+    heard = closing.Closing(Segment(None, 0, disks, 0), Map({disks[0]: 0}))
+
+    assert edit.current.counterpart(closing.is_agreed)(heard, 0)
+    assert not edit.recorded.counterpart(closing.is_agreed)(heard, 0)
+    assert not closing.is_agreed(heard, 0)
+    assert edit.affects(store.step)
+    assert not edit.affects(vnode.first_state)

@@ -1,0 +1,163 @@
+"""What `check` says after an edit of the target: broken, changed, not exercised, or the same."""
+
+import json
+import os
+import subprocess
+import sys
+from zipfile import ZipFile
+
+import pytest
+from junitparser import JUnitXml
+
+from bench.checkouts import Checkout
+from bench.design_changes import PATCHES, outcome_of, patched
+from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.sampling import near_edit
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.support import recorded_rules
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.rule_edits import rule_edit
+from tests.support.schemas import validator
+
+pytestmark = pytest.mark.slow
+CHECK = ["check", "--protocol", "target", "--no-proof", "--no-cache", "--workers", "1"]
+SCOPE = "target-blank"
+FENCES = "    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)\n"
+FEWER_FENCES = FENCES.replace("replicas", "replicas[1:]")
+SAME_FENCES = FENCES.replace("disk", "replica")
+RARE_GUARD = f"    if segment.moves > 1000:\n        return ()\n{FENCES}"
+SMALL_CHECK = f"""
+import sys
+from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.main import run
+check_run.SCOPES = [check_run.scope_named("{SCOPE}")]
+protocols.TARGET_RUNS[protocols.Level.QUICK] = 8
+sys.exit(run(sys.argv[1:]))
+"""
+
+
+@pytest.fixture
+def record_fences(monkeypatch, tmp_path):
+    """Make the check small, and return a function that makes `closing.fences` an edit."""
+    monkeypatch.setattr(check_run, "SCOPES", [scope_named(SCOPE)])
+    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
+    monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
+    monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 2)
+    monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.zip")
+
+    def record(text):
+        with ZipFile(recorded_rules.PATH, "w") as archive:
+            for name, source in recorded_rules.current_sources().items():
+                archive.writestr(name, source.replace(FENCES.encode(), text.encode()))
+
+    return record
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("design"))
+
+
+def reported(capsys, *options):
+    code = run([*CHECK, *options, "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    return code, report["edit"]
+
+
+def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsys, tmp_path):
+    record_fences(FEWER_FENCES)
+    junit, page = tmp_path / "junit.xml", tmp_path / "page.md"
+
+    assert run([*CHECK, "--junit", str(junit), "--markdown", str(page)]) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert said.splitlines()[-1].startswith("changed: ")
+    assert "before: sends no such message\n    after:  sends " in said
+    assert "Harm" not in said
+    assert JUnitXml.fromfile(str(junit)).failures == 1
+    assert "### The edit: changed" in page.read_text("utf-8")
+
+    code, edit = reported(capsys, "--record")
+
+    assert (code, edit["outcome"], edit["clauses"]) == (Exit.OK, "changed", ["TGT-18"])
+    assert edit["protocols"][0]["mattered"] > 0
+    assert recorded_rules.edited_files() == []
+
+
+def test_a_refactoring_holds(record_fences, capsys):
+    record_fences(SAME_FENCES)
+
+    code, edit = reported(capsys, "--first-seed", "1000")
+
+    assert (code, edit["outcome"], edit["protocols"][0]["mattered"]) == (Exit.OK, "same", 0)
+
+
+def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):
+    record_fences(RARE_GUARD)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+
+    assert run([*CHECK, "--record"]) == Exit.UNDETERMINED
+
+    said = capsys.readouterr().out
+    assert said.splitlines()[-1].startswith("not exercised: ")
+    assert "in fences, before the edit: `segment.moves > 1000` was never true" in said
+    assert "::warning file=reference/target/closing.py" in said
+    assert recorded_rules.edited_files() == ["target/closing.py"]
+
+
+def test_the_runs_near_an_edit_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
+    record_fences(FEWER_FENCES)
+    monkeypatch.setattr(near_edit, "ROUND", 4)
+    watcher = protocols.TARGET.watcher(rule_edit())
+
+    def trials_on(workers):
+        near = near_edit.NearEdit(watcher, 0)
+        for _ in range(3):
+            near.play_round(4, workers)
+        return near.tally, [near.next_trial()[:2] for _ in range(20)]
+
+    tally, trials = trials_on(1)
+
+    assert (tally, trials) == trials_on(2)
+    assert any(turns for _, turns in trials)
+
+
+@pytest.mark.parametrize("name", ["correct-new-message", "chunks-fixed"])
+def test_a_new_message_field_or_setting_needs_no_edit_of_the_checker(copy, name):
+    with patched(copy, PATCHES / f"{name}.patch"):
+        done = subprocess.run(
+            [sys.executable, "-c", SMALL_CHECK, *CHECK, "--format", "json"],
+            cwd=copy.root,
+            env=os.environ | copy.variables,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+
+    assert outcome_of(done)[0] == "changed", done.stderr
+
+
+@pytest.mark.long_except("harmful-seal-by-two")
+@pytest.mark.parametrize(
+    "name", [*sorted(it.stem for it in PATCHES.glob("harmful-*")), "chunks-naive"]
+)
+def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
+    with patched(copy, PATCHES / f"{name}.patch"):
+        done = copy.run(*CHECK, "-x", "--format", "json", "--out", str(tmp_path))
+        again = copy.run("run", str(tmp_path))
+
+    validator("check").validate(json.loads(done.stdout))
+    assert (outcome_of(done)[0], done.returncode) == ("broken", Exit.BROKEN)
+    assert again.returncode == Exit.OK  # the case expects the breach
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("patch", sorted(PATCHES.glob("correct-*")), ids=lambda it: it.stem)
+def test_a_correct_change_is_not_broken(copy, patch):
+    with patched(copy, patch):
+        done = copy.run(*CHECK, "-x", "--format", "json")
+
+    assert outcome_of(done)[0] == "changed"
