@@ -77,7 +77,7 @@ def junit_report(results: Results) -> str:
     for scope, report in results.searched:
         changes = [junit_failure(it, "changed", edited) for it in change_messages(scope, report)]
         ends = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
-        if reason := check_report.why_undetermined(report):
+        if report.missed_goals and (reason := check_report.why_undetermined(report)):
             ends = ends or [Skipped(reason)]
         size = junit_case(AS_RECORDED, scope.name, *ends, seconds=report.seconds)
         laws = (_invariant_test(scope, report, law, edited) for law in report.laws)
