@@ -3,18 +3,14 @@
 `drawing` mixes single messages, and so finds races, but its cluster seldom gets far. Here most
 messages arrive at once. So segments grow long, copies move back and forth, and brokers die one
 after the other. Meanwhile a few messages are held back, and old ones arrive once more.
-
-No kind of message is named here, so a new one gets the same trouble as all others.
 """
 
-from collections import Counter
-from collections.abc import Callable, Iterable
-from itertools import count
+from collections.abc import Callable, Iterable, Sequence
+from itertools import count, product
 
 from malachi_model.checker.model.network.actions import (
     Action,
     Ask,
-    Deliver,
     Drop,
     Elapse,
     Fire,
@@ -24,23 +20,19 @@ from malachi_model.checker.model.network.actions import (
     SetClock,
     Stop,
 )
-from malachi_model.checker.model.network.mixes import Dice, Mix
+from malachi_model.checker.model.network.mixes import FAULTS, Dice, Mix
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.traffic import Link, Traffic
 from malachi_model.checker.model.network.victims import Victims
 from malachi_model.checker.model.network.workload import SHORT_BATCHES, Workload
 from malachi_model.reference.target.messages import Operation, Roll
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker
 
-LONGEST_EPISODE = 300
-"""After so many messages, the next episode begins although the nodes are still talking."""
-BATCHES = (SHORT_BATCHES, SHORT_BATCHES, (1, 2, 3, 5, 9), (1, 1, 2, 6, 20, 70))
+BATCHES = (SHORT_BATCHES, SHORT_BATCHES, (1, 2, 3, 5, 9), (1, 2, 6, 20, 40, 70))
 """The lengths of batches. Each run has one of these lists."""
 DAY_MS = 86_400_000
-
-Link = tuple[Address, Address]
 
 
 class Episodes:
@@ -51,78 +43,73 @@ class Episodes:
         self.player = player
         self.network = player.network
         self.layout = player.network.layout
+        self.brokers = self.layout.brokers
         self.mix = mix
         self.workload = Workload(dice, player.truth, mix.names, mix.kinds, mix.focus.produce_weight)
         self.workload.batches = dice.choice(BATCHES)
+        if "reshape" in mix.focus.opening and dice.chance(0.25):
+            self.workload.batches = BATCHES[-1]  # a child has to pass many records of its parent
         self.victims = Victims(dice, player, is_reckless=mix.is_reckless)
-        self.script: list[Action | Serve] = []
+        self.traffic = Traffic(dice, player, mix.slow)
+        self.script = self.traffic.script
         """What was drawn. Played again, it gives the same run."""
         self.was_due = False
         """Whether service was due in the last phase."""
         self._weights = self._draw_weights()
-        self._holding = dice.choice((0.02, 0.06, 0.12))
-        """How often the messages of a kind are held back in an episode."""
-        self._capacity = dice.choice((2, 4, 8)) if dice.chance(0.08) else None
-        """How many messages a link carries between two ticks."""
-        self._carried: Counter[Link] = Counter()
-        self._moving: list[MessageId] = []
-        self._held: list[MessageId] = []
-        self._fates: dict[str, float] = {}
-        """For each kind of message, the share that this episode holds back."""
-        self._cut: set[Link] = set()
         self._isolated: Address | None = None
-        self._old: dict[str, list[MessageId]] = {}
-        """By kind, the messages that have been sent to nodes."""
-        self._potent: set[str] = set()
-        """The kinds of messages that have changed the state of a node."""
+        """The node that a partition has cut off."""
 
     def _draw_weights(self) -> dict[Callable[[], None], float]:
         """Draw how often this run has each kind of episode. It has much of a few kinds."""
         focus = self.mix.focus
         usual = {
-            self._ask: 1.5 + 30 * focus.asking,
+            self._ask_and_overtake: 1.5 + 20 * focus.asking,
+            self._ask_twice: 15 * focus.asking,
             self._ask_at_once: 8 * focus.asking,
             self._ask_in_series: 0.4,
             self._tick_a_frontend: 1.5,
             self._tick_any_node: 0.6,
             self._coordinate: 4 * focus.coordinating,
             self._partition: 1.2,
+            self._write_to_a_minority: 1.5 if "roll" in self.mix.kinds else 0.3,
             self._fault: 2.0,
             self._release: 1.5,
-            self._repeat: 2.0,
+            self._repeat: 1.5,
+            self.traffic.repeat_each_kind: 0.3,
+            self._overtake: 0.5,
+            self._suspect_in_turn: focus.coordinating * self._spares(),
         }
         return {each: weight * self.dice.choice((0.3, 1, 1, 3)) for each, weight in usual.items()}
+
+    def _spares(self) -> int:
+        return len(self.brokers) - self.layout.settings.replicas
 
     # Whole runs.
 
     def play(self) -> None:
         """Play a run from its beginning. Raises BreachError at its first breach."""
         dice = self.dice
-        if dice.chance(0.3):
-            self._partition()
-        for kind in self.mix.focus.opening if dice.chance(0.7) else ():
-            self._ask(kind)
-        self._play_episodes(dice.randint(300, 900))
+        if dice.chance(0.4):
+            dice.choice((self._partition, self._write_to_a_minority))()
+        for kind in self.mix.focus.opening * dice.choice((0, 1, 1, 2)):
+            self._ask_and_overtake(kind)
+        if self.layout.settings.replicas > 2 and dice.chance(0.15 + 0.15 * self._spares()):  # noqa: PLR2004 - one may go
+            self._lose_brokers_in_turn()
+        self._play_episodes(max(100, dice.randint(250, 750) - len(self.script)))
         self._end_faults()
 
     def go_on(self, actions: Iterable[Action]) -> None:
         """Play some actions, and then episodes, of which the first aim at the last step's node."""
         dice = self.dice
-        for action in actions:
-            self._do(action)
+        self.traffic.take_over(actions)
         last = self.player.played[-1] if self.player.played else None
-        fresh = {envelope.id for envelope in last.sent} if last else set()
-        self._moving, self._held = [], []
-        older, newer = dice.choice((0, 0.5, 1, 1)), dice.choice((0, 0, 0.5, 1))
-        for message_id in self.network.in_flight:
-            is_held = dice.chance(newer if message_id in fresh else older)
-            (self._held if is_held else self._moving).append(message_id)
-        self._flow()
+        self.traffic.flow()
         if last is not None and last.node is not None:
             aimed = (self._fault, self._partition, self._release, self._repeat)
             for episode in dice.sample(aimed, dice.randint(0, 2)):
                 episode(last.node)
-        self._probe()
+        for _ in range(dice.randint(0, 2)):
+            dice.choice((self._probe, self._ask, self._overtake, self.traffic.repeat_each_kind))()
         self._play_episodes(dice.choice((30, 100, 250)))
         self._end_faults()
 
@@ -130,7 +117,7 @@ class Episodes:
         end = len(self.script) + steps
         episodes, weights = list(self._weights), list(self._weights.values())
         while len(self.script) < end:
-            self._fates.clear()
+            self.traffic.draw_anew()
             self.dice.choices(episodes, weights)[0]()
             if self.dice.chance(0.3):
                 self._restart_all()
@@ -138,113 +125,75 @@ class Episodes:
     def _end_faults(self) -> None:
         dice, mix = self.dice, self.mix
         self._restart_all()
-        self._capacity = None
+        self.traffic.capacity = None
+        for _ in range(len(self.layout.settings.tokens) - 1 if dice.chance(0.6) else 0):
+            self._ask("vnode")  # a handover has most to lose now
+        self.traffic.repeat_each_kind()
         if dice.chance(0.5):
-            # Some promises are judged at a seal.
-            for head in [each for each in self.player.truth.listed() if each.seal is None]:
-                self._send(Roll(head.id.range_id))
-            self._flow()
+            self._roll()  # some promises are judged at a seal
         loss = dice.choice((0.5, 1))
-        for message_id in self._held:
+        for message_id in self.traffic.held:
             if dice.chance(loss):
-                self._do(Drop(message_id))
+                self.traffic.do(Drop(message_id))
+        for nodes in (self.layout.coordinators, self.layout.frontends):
+            # One node of each role has to be enough.
+            if len(nodes) > 1 and self.network.stopped.isdisjoint(nodes) and dice.chance(0.8):
+                self.traffic.do(Stop(dice.choice(nodes)))
         plan = Serve(
             dice.getrandbits(32),
             mix.names,
             mix.kinds,
             cuts_off_a_primary=dice.chance(0.1),
-            limits_links=dice.chance(0.4),
+            limits_links=dice.chance(0.8 if "reshape" in mix.kinds else 0.1),
             demands_causes=False,
         )
         self.script.append(plan)
         self.was_due = Service(self.player, plan).play()
 
-    # Messages.
-
-    def _do(self, action: Action) -> Played:
-        self.script.append(action)
-        played, nodes = self.player.do(action), self.network.nodes
-        if isinstance(action, Deliver) and played.node and nodes[played.node] is not played.before:
-            self._potent.add(action.id.kind)
-        for message_id, _ in played.sent:
-            is_inner = message_id.to in nodes and message_id.sender in nodes
-            is_held = is_inner and self._is_held(message_id)
-            (self._held if is_held else self._moving).append(message_id)
-            if message_id.to in nodes:
-                self._old.setdefault(message_id.kind, []).append(message_id)
-        return played
-
-    def _is_held(self, message_id: MessageId) -> bool:
-        dice, kind = self.dice, message_id.kind
-        if kind not in self._fates:
-            is_hit = dice.chance(0.35 if kind in self.mix.slow else self._holding)
-            self._fates[kind] = dice.one_of((0.5, 1)) if is_hit else 0
-        return (message_id.sender, message_id.to) in self._cut or dice.chance(self._fates[kind])
-
-    def _flow(self) -> None:
-        """Deliver in any order all that is not held back, as far as the links carry it."""
-        moving, queued = self._moving, []
-        for _ in range(LONGEST_EPISODE):
-            if not moving:
-                break
-            message_id = moving.pop(int(self.dice.random() * len(moving)))
-            if self._capacity is not None:
-                link = (message_id.sender, message_id.to)
-                self._carried[link] += 1
-                if self._carried[link] > self._capacity:
-                    queued.append(message_id)
-                    continue
-            self._do(Deliver(message_id))
-        moving += queued
+    # Late and old messages.
 
     def _release(self, to: Address | None = None) -> None:
-        """Let the held messages of one kind arrive, at one node or at all."""
-        dice = self.dice
-        held = [each for each in self._held if to in (None, each.to)]
-        if not held:
-            return
-        kind = self._draw_kind({each.kind for each in held})
-        chosen = [each for each in held if each.kind == kind]
-        if dice.chance(0.5):
-            self._cut, self._isolated = set(), None
-        for message_id in dice.sample(chosen, min(len(chosen), dice.choice((1, 3, 6)))):
-            self._held.remove(message_id)
-            self._do(Deliver(message_id))
-        self._flow()
-        if dice.chance(0.3):
+        """Let held messages of one kind arrive, at one node or at any."""
+        dice, traffic = self.dice, self.traffic
+        held = [each for each in traffic.held if to in (None, each.to)]
+        if held and dice.chance(0.5):
+            self._reconnect()
+        traffic.release(traffic.some_of_a_kind(held, dice.choice((1, 3, 6))))
+        if held and dice.chance(0.3):
             self._probe()
+
+    def _overtake(self, among: Sequence[MessageId] = ()) -> None:
+        """Let held messages arrive after changes of which their sender may know nothing."""
+        dice, traffic = self.dice, self.traffic
+        late = traffic.some_of_a_kind(among or traffic.held, 2)
+        if not late:
+            return
+        sender, to, _, _ = late[0]
+        changes: list[Callable[[], None]] = [self._ask, self._tick_a_frontend, self._coordinate]
+        if sender in self.brokers:
+            changes += [self._roll] * 3
+            if dice.chance(0.6):
+                self._isolated = sender
+                traffic.cut = {(node, sender) for node in self.network.nodes}
+        else:
+            changes += [self._ask, self._probe, self._roll]
+        for change in dice.choices(changes, k=dice.randint(1, 3)):
+            traffic.draw_anew()
+            change()
+        if dice.chance(0.7 if to in self.brokers else 0.3):
+            self._hit(to if dice.chance(0.75) else sender)
+        self._reconnect()
+        traffic.draw_anew()
+        traffic.release(late)
 
     def _repeat(self, to: Address | None = None) -> None:
-        """Let some old messages arrive once more, at one node or at any."""
-        dice, reached = self.dice, set()
-        for _ in range(dice.choice((2, 4, 8)) if self._old else 0):
-            old = self._old[self._draw_kind(self._old)]
-            old = [each for each in old if to in (None, each.to) and self._is_awaited(each)]
-            for message_id in dice.sample(old, min(len(old), dice.choice((1, 2)))):
-                self._do(Deliver(message_id, is_old=True))
-                reached.add(message_id.to)
-        self._flow()
+        """Let some old messages arrive once more, and often let their receivers act on them."""
+        reached = self.traffic.repeat_some(to)
         for coordinator in self.layout.coordinators:
-            if coordinator in reached and dice.chance(0.5):
+            if coordinator in reached and self.dice.chance(0.5):
                 self._tick([coordinator], self._suspects())
-        if dice.chance(0.3):
+        if self.dice.chance(0.3):
             self._probe()
-
-    def _draw_kind(self, kinds: Iterable[str]) -> str:
-        """Draw a kind of message. A rare one is as likely as any, and a mere question less so."""
-        ordered = sorted(kinds)
-        return self.dice.choices(ordered, [5 if it in self._potent else 1 for it in ordered])[0]
-
-    def _is_awaited(self, message_id: MessageId) -> bool:
-        """Whether a message is anything but a node's reply for a request that has ended."""
-        if (
-            message_id.to not in self.layout.frontends
-            or message_id.sender not in self.network.nodes
-        ):
-            return True
-        request = getattr(self.network.sent[message_id], "request", None)
-        call = self.player.truth.calls.get(request) if request else None
-        return call is None or call.result is None or self.dice.chance(0.02)
 
     # Requests.
 
@@ -258,24 +207,54 @@ class Episodes:
                 break
         return request
 
-    def _send(self, wanted: Operation | str | None = None) -> None:
+    def _send(self, wanted: Operation | str | None = None, at: Address | None = None) -> RequestId:
         """Let a client ask for an operation, for one of a kind, or for any."""
         request = self._next_request()
         if wanted is None:
             wanted = self.workload.draw(request)
         elif isinstance(wanted, str):
             wanted = self.workload.of_kind(wanted, request, self.mix.names[0])
-        self._do(Ask(request, self.dice.choice(self.layout.frontends), wanted))
+        self.traffic.do(Ask(request, at or self.dice.choice(self.layout.frontends), wanted))
+        return request
 
     def _ask(self, wanted: Operation | str | None = None) -> None:
-        self._fates.clear()
+        self.traffic.draw_anew()
         self._send(wanted)
-        self._flow()
+        self.traffic.flow()
+
+    def _ask_and_overtake(self, kind: str | None = None) -> None:
+        """Let a client ask. If its request gets stuck on the way, the cluster often goes on."""
+        self.traffic.draw_anew()
+        earlier = len(self.traffic.held)
+        request = self._send(kind)
+        if self.dice.chance(0.15):
+            # A timer fires, or another client asks, in the middle of the request.
+            self.traffic.flow(self.dice.randint(1, 9))
+            self.dice.choice((self._tick_a_frontend, self._probe))()
+        self.traffic.flow()
+        if self.player.truth.calls[request].result is None and self.dice.chance(0.6):
+            self._overtake(self.traffic.held[earlier:])
+
+    def _ask_twice(self) -> None:
+        """Stop a request at any point, and let it go on after others of its kind."""
+        dice, traffic, earlier = self.dice, self.traffic, len(self.traffic.held)
+        kind, frontend = dice.choice(self.workload.kinds), dice.choice(self.layout.frontends)
+        self._send(kind, frontend)
+        traffic.flow(dice.choice((1, 2, 3, 3, 3, 4, 5, 7)))
+        traffic.hold_all()
+        late = traffic.held[earlier:]
+        if dice.chance(0.5):
+            self._let_time_out(frontend)
+        for _ in range(dice.randint(1, 3)):
+            self._ask(dice.choice((kind, kind, "consume", None)))
+        if dice.chance(0.5):
+            self._tick([frontend], self._suspects())
+        traffic.release(late)
 
     def _ask_at_once(self) -> None:
         for _ in range(self.dice.choice((2, 2, 3, 6))):
             self._send()
-        self._flow()
+        self.traffic.flow()
 
     def _ask_in_series(self) -> None:
         """Ask for the same many times, to get past what a node keeps only the last few of."""
@@ -284,26 +263,30 @@ class Episodes:
         kinds = dice.choice((["produce"], ["produce", other], [other]))
         for kind in kinds * (dice.choice((6, 6, 10, 18)) // len(kinds)):
             self._send(kind)
-            self._flow()
+            self.traffic.flow()
         self._repeat()
+
+    def _roll(self) -> None:
+        for head in [each for each in self.player.truth.listed() if each.seal is None]:
+            self._send(Roll(head.id.range_id))
+        self.traffic.flow()
 
     def _probe(self) -> None:
         """Read or write at once, while a node may be in a state that will not last."""
-        self._ask(self.workload.read_of_the_end() if self.dice.chance(0.6) else "produce")
+        self._ask(self.dice.choice((self.workload.read_of_the_end(), "consume", "produce")))
 
     # Timers.
 
     def _tick(self, nodes: Iterable[Address], suspects: frozenset[Broker]) -> None:
-        self._carried.clear()
-        self._do(Elapse(ROUND_MS))
+        self.traffic.do(Elapse(ROUND_MS))
         for node in nodes:
             if node not in self.network.stopped:
-                self._do(Fire(node, suspects))
-        self._flow()
+                self.traffic.do(Fire(node, suspects))
+        self.traffic.flow()
 
     def _suspects(self, wrongly: float = 0.1) -> frozenset[Broker]:
         """Draw what a failure detector says: mostly the silent brokers, and at times another."""
-        dice, brokers = self.dice, self.layout.brokers
+        dice, brokers = self.dice, self.brokers
         suspects = {each for each in brokers if each in self.network.stopped and dice.chance(0.9)}
         suspects |= {each for each in brokers if each == self._isolated and dice.chance(0.6)}
         if dice.chance(wrongly):
@@ -315,19 +298,24 @@ class Episodes:
         dice, settings = self.dice, self.layout.settings
         frontend, suspects = dice.choice(self.layout.frontends), self._suspects()
         if dice.chance(0.12):
-            for _ in range(0 if frontend in self.network.stopped else settings.timeout - 1):
-                self._do(Fire(frontend, suspects))
+            self._let_time_out(frontend)
         for _ in range(dice.choice((1, 1, settings.patience))):
             self._tick([frontend], suspects)
+
+    def _let_time_out(self, frontend: Address) -> None:
+        """Let a frontend tick until its requests end, while none of its messages gets through."""
+        for _ in range(0 if frontend in self.network.stopped else self.layout.settings.timeout):
+            self.traffic.do(Fire(frontend))
+        self.traffic.hold_all()
 
     def _tick_any_node(self) -> None:
         dice = self.dice
         if dice.chance(0.15):
-            self._do(Elapse(dice.choice((100, 100 * DAY_MS))))
+            self.traffic.do(Elapse(dice.choice((100, 100 * DAY_MS))))
         if dice.chance(0.4):
             self._tick(sorted(self.layout.settings.tokens), self._suspects())
             return
-        stores = self.layout.brokers if dice.chance(0.5) else [self.victims.broker()] * 6
+        stores = self.brokers if dice.chance(0.5) else [self.victims.broker()] * 6
         self._tick(stores, self._suspects())
 
     def _coordinate(self) -> None:
@@ -342,6 +330,19 @@ class Episodes:
             if dice.chance(0.15):
                 self._repeat()
 
+    def _suspect_in_turn(self) -> None:
+        """Let coordinators suspect one broker after the other, so that moves undo each other."""
+        dice = self.dice
+        if not any(self.player.truth.listed()):
+            self._ask("produce")
+        self._roll()
+        for _ in range(dice.randint(2, 3)):
+            self.traffic.draw_anew()
+            coordinator, suspects = dice.choice(self.layout.coordinators), self._suspects(1)
+            for _ in range(dice.randint(3, 6)):
+                self._tick([coordinator], suspects)
+        self.traffic.repeat_each_kind()
+
     # Faults.
 
     def _any_node(self) -> Address:
@@ -351,24 +352,34 @@ class Episodes:
     def _partition(self, node: Address | None = None) -> None:
         """End the partition, or cut a node off: from all nodes, from the stores, or from some."""
         dice, nodes = self.dice, list(self.network.nodes)
-        if node is None and self._cut and dice.chance(0.6):
-            self._cut, self._isolated = set(), None
+        if node is None and self.traffic.cut and dice.chance(0.6):
+            self._reconnect()
             return
         node = self._isolated = node or self._any_node()
-        others = dice.choice((nodes, self.layout.brokers, dice.sample(nodes, len(nodes) // 2)))
+        others = dice.choice((nodes, self.brokers, dice.sample(nodes, len(nodes) // 2)))
         outward: set[Link] = {(node, other) for other in others}
         inward: set[Link] = {(other, node) for other in others}
-        self._cut = dice.choice((outward, inward, inward, outward | inward))
+        self.traffic.cut = dice.choice((outward, inward, inward, outward | inward))
+
+    def _reconnect(self) -> None:
+        self.traffic.cut, self._isolated = set(), None
+
+    def _write_to_a_minority(self) -> None:
+        """Let a batch reach too few stores, and go on without it: the case that fences are for."""
+        dice, earlier = self.dice, len(self.traffic.held)
+        reached = dice.sample(self.brokers, max(0, self.player.losses.majority - 2))
+        self.traffic.cut = set(product(self.brokers, set(self.brokers) - set(reached)))
+        self._ask("produce")
+        self._reconnect()
+        self._overtake(self.traffic.held[earlier:])
 
     def _fault(self, node: Address | None = None) -> None:
         """Let a fault hit a node. Late and old messages then meet what is left of it."""
         dice = self.dice
         node = node or self._any_node()
-        fault = self._draw_fault(node)
-        if fault is None or not self.network.is_possible(fault):
+        fault = self._hit(node)
+        if fault is None:
             return
-        self._do(fault)
-        self._flow()
         if node in self.network.stopped:
             self._coordinate()
             return
@@ -380,20 +391,47 @@ class Episodes:
         if dice.chance(0.4):
             self._probe()
 
+    def _hit(self, node: Address) -> Action | None:
+        fault = self._draw_fault(node)
+        if fault is None or not self.network.is_possible(fault):
+            return None
+        self.traffic.do(fault)
+        self.traffic.flow()
+        return fault
+
     def _draw_fault(self, node: Address) -> Action | None:
-        dice, is_broker = self.dice, node in self.layout.brokers
-        match dice.choice((*self.mix.faults, "crash", "disk", "damage", "damage", "death")):
+        dice, is_broker = self.dice, node in self.brokers
+        match dice.choice(("crash", "crash", "disk", "damage", "damage", dice.choice(FAULTS))):
             case "disk" if is_broker:
                 return self.victims.lost_disk(Broker(node))
             case "damage" if is_broker:
                 return self.victims.damage(Broker(node))
             case "death" if is_broker:
-                return self.victims.death(Broker(node)) if dice.chance(0.5) else None
+                return self.victims.death(Broker(node))
             case "clock":
                 return SetClock(node, dice.choice((1, 1, DAY_MS)) * dice.randint(-200, 200))
             case _:
                 return Restart(node) if dice.chance(0.8) else Stop(node)
 
+    def _lose_brokers_in_turn(self) -> None:
+        """Let brokers die or return blank, with time for healing after each."""
+        dice, victims = self.dice, self.victims
+        lagging, self.traffic.lagging = self.traffic.lagging, []
+        for broker in dice.sample(self.brokers, dice.choice((2, 2, 3))):
+            self._ask("produce")
+            may_die = len(self.network.dead) < self._spares() and dice.chance(0.8)
+            if (loss := victims.death(broker) if may_die else victims.lost_disk(broker)) is None:
+                continue
+            self.traffic.do(loss)
+            dead = frozenset(self.brokers) & self.network.stopped
+            others = (*self.layout.frontends, *sorted(self.layout.settings.tokens))
+            self._tick([node for node in others if dice.chance(0.7)], dead)
+            for _ in range(7):
+                self.traffic.draw_anew()
+                self._tick(self.layout.coordinators[:1], dead)
+        self.traffic.lagging = lagging
+        self._ask("produce")
+
     def _restart_all(self) -> None:
         for node in sorted(self.network.stopped - self.network.dead):
-            self._do(Restart(node))
+            self.traffic.do(Restart(node))

@@ -21,6 +21,7 @@ from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, PolicyName, 
 _CACHE_IGNORES = ("Dice",)  # its draws follow from the seed
 Option = TypeVar("Option")
 NAMES = (TopicName("t"), TopicName("u"))
+MOST_REPLICAS = 5
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""
 
@@ -176,6 +177,8 @@ def widened(dice: Dice, layout: Layout) -> Layout:
         attributes = settings.attributes.set(spare, Map(rack=dice.choice("abc")))
         disks = (*settings.first_disks, Disk(spare, 0))
         settings = replace(settings, first_disks=disks, attributes=attributes)
+    if len(settings.first_disks) >= MOST_REPLICAS and dice.chance(0.25):
+        settings = replace(settings, replicas=MOST_REPLICAS)
     if dice.chance(0.4):
         settings = replace(settings, segment_max_bytes=dice.choice((600, 1 << 20)))
     if dice.chance(0.6):

@@ -28,7 +28,7 @@ _CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
 
-SHARE_OF_FINE_RUNS = 0.4
+SHARE_OF_FINE_RUNS = 0.35
 """These are drawn one message at a time, and the others in episodes."""
 
 Line = tuple[Action | Serve, Message | None]
