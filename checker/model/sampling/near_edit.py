@@ -24,6 +24,8 @@ FRESH = 0.3
 WITHOUT_DIFFERENCE = 0.15
 """The share of the others that go back to where edited code has given its recorded result."""
 MOST_TURNS = 4
+AFTER_A_TURN = 200
+"""About how many steps a run takes after its last turn. Those before it are played again."""
 KEPT = 4
 """How many places are kept of one kind in one context."""
 
@@ -107,11 +109,14 @@ class _Places:
             del kept[KEPT:]
 
     def draw(self) -> Trial:
-        """Return a run that goes on from a place, most likely one that was seldom tried."""
+        """Return a run that goes on from a place, mostly an early one that was seldom tried."""
         dice, tries = self._dice, self._tries
         (kind,) = dice.choices([*self.kinds], [1 / (1 + tries[it]) for it in self.kinds])
         contexts = self.kinds[kind]
-        (context,) = dice.choices([*contexts], [1 / (1 + tries[kind, it]) for it in contexts])
+        costs = [
+            (1 + tries[kind, it]) * (AFTER_A_TURN + kept[0][1].at) for it, kept in contexts.items()
+        ]
+        (context,) = dice.choices([*contexts], [1 / cost for cost in costs])
         tries.update([kind, (kind, context)])
         trial, place = dice.choice(contexts[context])
         turn = Turn(place.at, dice.getrandbits(32), place.lead)

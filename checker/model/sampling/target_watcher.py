@@ -7,9 +7,9 @@ steps, and finds the states that are one event away from a place at which the ed
 
 import pickle
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from random import Random
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.network import nodes
 from malachi_model.checker.model.network.actions import (
@@ -42,6 +42,7 @@ from malachi_model.checker.support.rule_copies import RuleCopy
 from malachi_model.checker.support.rule_edits import RuleEdit
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Settings
 from malachi_model.spec.vocabulary import SegmentId
@@ -88,18 +89,32 @@ class TargetWatcher:
 
     def shrink_trial(self, trial: Trial) -> Run:
         """Return a short run that breaks one of the promises that a trial breaks."""
-        return shrink(self._play(trial))
+        return shrink(_play(trial, self._roles))
 
-    def _play(self, trial: Trial) -> Run:
-        if not trial.turns:
-            return play_seed(trial.seed, self._roles)
-        turn = trial.turns[-1]
-        layout, actions = pickle.loads(trial.history)  # noqa: S301 - `watch` has written it
-        return go_on(layout, [*actions[: turn.at], *turn.lead], turn.seed, self._roles)
+    def _play_with_probes(self, trial: Trial) -> tuple[Run, dict[int, Event]]:
+        """Play a run, and return with it the events at which edited code may have run, by id."""
+        taken, is_all_probed = self._edit.taken, self._edit.is_all_probed
+        noticed: dict[int, Event] = {}
+
+        def step(node: Node, event: Event) -> tuple[Any, Sends]:
+            taken.clear()
+            result = self._current.step(node, event)
+            if taken or not is_all_probed:
+                noticed[id(event)] = event
+            return result
+
+        try:
+            return _play(
+                trial, replace(self._roles, **dict.fromkeys(self._affected, step))
+            ), noticed
+        except ModelError as error:
+            if not isinstance(error.__cause__, Exception):
+                raise  # an endless loop is not run again
+            return _play(trial, self._roles), {}  # only the imported rules can be blamed by name
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run, and compare its steps. Raises ModelError if a role misbehaves."""
-        run = self._play(trial)
+        run, noticed = self._play_with_probes(trial)
         played, layout = run.player.played, run.player.network.layout
         start, seed, _ = trial.turns[-1] if trial.turns else (0, trial.seed, ())
         difference = self._difference_in_first_states(layout.settings)
@@ -107,7 +122,9 @@ class TargetWatcher:
         compared = {
             index: found
             for index, each in enumerate(played)
-            if each.step and (found := self._compare(each.step.before, each.step.event))
+            if each.step
+            and id(each.step.event) in noticed
+            and (found := self._compare(each.step.before, each.step.event))
         }
         taken.update(*(each.taken for each in compared.values()))
         difference = difference or _clearest_difference(played, compared)
@@ -130,8 +147,6 @@ class TargetWatcher:
 
     def _compare(self, node: Node, event: Event) -> Compared | None:
         """Take a step on both versions of its role. Return None if the edit has no part in it."""
-        if type(node).__name__.lower() not in self._affected:
-            return None
         taken = self._edit.taken
         taken.clear()
         current = result_of(self._current.step, node, event)
@@ -194,6 +209,14 @@ class TargetWatcher:
         fault, left, event = dice.choice(faults)
         result = result_of(self._roles.step, left, event)
         return left if result is None else result.node, (fault,)
+
+
+def _play(trial: Trial, roles: Roles) -> Run:
+    if not trial.turns:
+        return play_seed(trial.seed, roles)
+    turn = trial.turns[-1]
+    layout, actions = pickle.loads(trial.history)  # noqa: S301 - `watch` has written it
+    return go_on(layout, [*actions[: turn.at], *turn.lead], turn.seed, roles)
 
 
 class _Surroundings:
