@@ -8,7 +8,6 @@ import ast
 import builtins
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from copy import deepcopy
 from importlib import import_module
 from importlib.util import resolve_name
 from types import ModuleType
@@ -44,7 +43,8 @@ class RuleCopy:
         self, trees: Mapping[str, ast.Module], methods: Collection[str], taken: set[str]
     ) -> None:
         """`methods` names those methods and properties of which the copy has to run its own."""
-        self.trees = trees
+        self._trees = dict(trees)
+        """Those that are not compiled yet. Compiling changes a tree."""
         self._methods = methods
         self._files = {module_of(file): file for file in trees}
         self._modules: dict[str, ModuleType] = {}
@@ -78,7 +78,7 @@ class RuleCopy:
         if name not in self._modules:
             module = ModuleType(name)
             if (file := self._files.get(name)) is not None:
-                tree = _Sharing(self._methods).visit(deepcopy(self.trees[file]))
+                tree = _Sharing(self._methods).visit(self._trees.pop(file))
                 path = INSTALLED / "reference" / file
                 code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
                 vars(module)["__builtins__"] = self._builtins

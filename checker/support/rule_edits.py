@@ -4,7 +4,7 @@ import ast
 import re
 from collections.abc import Callable, Iterator, Mapping
 from copy import deepcopy
-from functools import cached_property
+from functools import cache, cached_property
 from typing import NamedTuple
 
 from malachi_model.checker.support.bases import Base
@@ -31,6 +31,12 @@ class Declaration(NamedTuple):
     after: str
 
 
+@cache
+def _definitions_in(source: str) -> dict[str, Definition]:
+    """Return the stripped definitions of a module. Most modules are the same in both versions."""
+    return dict(definitions(parse_stripped(source, is_typed=False).body))
+
+
 class _Version:
     """The source of one version of the rules, and its definitions by their full names."""
 
@@ -40,7 +46,7 @@ class _Version:
         self._by_file: dict[str, dict[str, Definition]] = {}
         for file, text in self.texts.items():
             module = module_of(file)
-            own = self._by_file[file] = dict(definitions(parse_stripped(text, is_typed=False).body))
+            own = self._by_file[file] = _definitions_in(text)
             self.definitions |= {f"{module}.{name}": each for name, each in own.items()}
         self.methods = {
             f"{module_of(file)}.{name}": name.rpartition(".")[2]
