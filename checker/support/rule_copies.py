@@ -52,7 +52,7 @@ class RuleCopy:
         self._builtins = {
             **vars(builtins),
             **probe_functions(taken),
-            "__import__": self._import,
+            "__import__": self.import_from,
             "print": lambda *_values, **_options: None,  # the imported rule has printed it
             SHARE: self._share,
             MEMBER: self._member,
@@ -86,7 +86,7 @@ class RuleCopy:
             self._modules[name] = module
         return self._modules[name]
 
-    def _import(
+    def import_from(
         self,
         name: str,
         importer: Mapping[str, Any],

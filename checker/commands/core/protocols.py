@@ -132,6 +132,15 @@ class _OfCalls(Protocol):
 
         return ClusterSampled(self.adjective, self.options, tally, is_complete, self.repairs)
 
+    def watcher(self, edit: "RuleEdit", /) -> "Watcher | None":
+        from malachi_model.checker.model.sampling.campaign import ClusterSampler
+        from malachi_model.checker.model.sampling.cluster_watcher import ClusterWatcher
+
+        unused = TARGET.own_sources + (() if self.repairs else ("reference/repairs.py",))
+        if all(each.path.startswith(unused) for each in edit.edits):
+            return None
+        return ClusterWatcher(ClusterSampler(frozenset(self.repairs)), edit)
+
 
 class _Documented(_OfCalls):
     def expected_searches(self) -> "list[ExpectedSearch]":

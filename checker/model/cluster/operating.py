@@ -157,6 +157,8 @@ def _commit_lines(now: Situation) -> Lines:
     """
     number = now.used.commits + 1
     source, offset = (number // 2, number % 2 + 1) if now.is_random_run else (0, number)
+    if now.positions:
+        source, offset = now.positions[min(number, len(now.positions)) - 1]
     at = {each: f"{range_name(each)} at {source}.{offset}" for each, _ in now.active}
     whole = (", ".join(at[each] for each in at if each.topic == it) for it in now.open_topics)
     for said in dict.fromkeys((*at.values(), *now.either((), whole))):

@@ -80,11 +80,14 @@ class Situation:
         is_random_run: bool = False,
         is_idle: bool = False,
         callers: Callers = Callers(),  # noqa: B008 - it is frozen
+        positions: Sequence[tuple[int, int]] = (),
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
         self.down, self.used, self.is_random_run = around.down, used, is_random_run
         self.callers, self.is_idle = callers, is_idle
         """Whether it is known that no message is under way."""
+        self.positions = positions
+        """The source and the offset of each commit in turn, if a run has drawn them."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:
         """Return `many` in a random run, and `few` in the open search."""

@@ -25,6 +25,8 @@ ROUND_NUMBERS = (
 PAGE_SIZES = (1, 1, 1, 2, 2, 2, 3, 3, 4, 5, 7, 10, 100, 1001)
 LARGE_BATCHES = (3, 4, 5, 6, 9, 11)
 """The numbers of records in a large batch. Judging a run takes time with the square of its size."""
+SOURCES = 40
+"""Through how many sources the drawn positions of commits go: more than a run needs."""
 EPOCH = 1_700_000_000_000
 """A real clock's time in milliseconds, which needs more than 32 bits."""
 
@@ -41,6 +43,16 @@ def _start(dice: Dice, _now: Situation, _offered: str) -> str:
         for chance in (0.8, 0.6)
     )
     return f"offset {offset} in segment {segment}"
+
+
+def draw_positions(dice: Dice) -> list[tuple[int, int]]:
+    """Draw rising positions for the commits of a run. In each source, they pass a round offset."""
+    first = _below_a_round_number(dice) if dice.flip(0.3) else 0
+    positions = []
+    for source in range(first, first + SOURCES):
+        offset = dice.pick(ROUND_NUMBERS)
+        positions += [(source, offset + each) for each in range(-1, dice.pick((1, 2, 3)))]
+    return positions
 
 
 def _duration(dice: Dice, now: Situation) -> int:

@@ -17,13 +17,12 @@ from malachi_model.checker.model.network.random_runs import Run, play_seed, shri
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
-from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.sampling.player import Player, play_as
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, script_of
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
-from malachi_model.checker.support.errors import FailedRun, ModelError
 from malachi_model.checker.support.processes import REQUEST
 
 # They change no tally, or cut a sample short, which is then not cached.
@@ -101,19 +100,14 @@ class ClusterSampler:
         """Play a seed's run, and return its finished player. Raises ModelError if a rule raises."""
         dice = Dice(seed)
         player = self.new_player(seed, draw_cluster(dice))
-        who = f"the random run of seed {seed}"
-        try:
-            call_model_function(who, Drawer(dice, player).play)
-        except ModelError as error:
-            error.run = FailedRun(who, (*(str(it.step) for it in player.played), player.current))
-            raise
+        play_as(f"the random run of seed {seed}", player, Drawer(dice, player).play)
         return player
 
     def new_violations(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, apart from those that its holes explain."""
-        return self._unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
+        return self.unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
 
-    def _unexplained(self, player: Player) -> frozenset[str]:
+    def unexplained(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, and that none of its open holes can break."""
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
@@ -125,7 +119,7 @@ class ClusterSampler:
         tally.acts += sum(bool(each.step.line) for each in player.played)
         tally.steps += len(player.played)
         tally.reached |= player.reached
-        if self._unexplained(player):
+        if self.unexplained(player):
             tally.failing = seed
             return
         if excused := excused_in(player, self.tolerance):
@@ -139,7 +133,10 @@ class ClusterSampler:
 
     def shrink_run(self, seed: int) -> Script:
         """Return a short script that breaks one of the invariants that a seed's run breaks."""
-        failed = self.play(seed)
+        return self.shrink_player(seed, self.play(seed))
+
+    def shrink_player(self, seed: int, failed: Player) -> Script:
+        """Return a short script that breaks one of the invariants that a finished run breaks."""
         broken = self.new_violations(failed)
         new_player = partial(self.new_player, seed)
         shrinker = ScriptShrinker(

@@ -20,7 +20,7 @@ from itertools import chain, pairwise
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import ACTS, Act
-from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
 from malachi_model.checker.model.cluster.scripts import acts_of, kinds_of_acts, parse_task
 from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import topic_suffix
@@ -238,6 +238,52 @@ class Drawer:
         self._deliver_all_messages()
         self._play_last_acts()
         player.finish()
+
+    def go_on(self, favoured: Sequence[Act]) -> None:
+        """Draw another end for a run of which the player has played the first steps.
+
+        Beside its own mix, it repeats the `favoured` acts and some that have led to this state.
+        """
+        dice, player, mix = self._dice, self._player, self._mix
+        lines = [each.step.line for each in player.played if each.step.line]
+        self._acts = [ACTS[parse_task(line, is_atomic=False).name] for line in lines]
+        for message in player.messages:
+            delay = dice.pick(DELAYS) if dice.flip(0.5) else 0
+            self._due.append((parse_step(message.words).act, delay, delay > 0))
+        earlier = [*dict.fromkeys(self._acts)]
+        again = [*favoured, *(dice.pick(earlier) for _ in earlier[:2])]
+        again = [each for each in again if each.kind]  # the others belong to the start or the audit
+        self._mix = mix._replace(
+            acts=mix.acts + again * (len(mix.acts) // dice.pick((2, 4, 8))),
+            troubled=mix.troubled | {each.kind for each in again if dice.flip(0.5)},
+        )
+        self._suspects = [player.name] if player.played else []
+        self._deliver_due_messages()
+        if dice.flip(0.5):
+            for _ in range(dice.pick((1, 2, 3, 4))):
+                self._change_and_repeat([each for each in favoured if each.kind] or again)
+        elif self._theme is Theme.SLEEPING_FRONTENDS:
+            self._play_a_sleep(is_careful=dice.flip(0.65))
+        else:
+            self._play_acts(dice.pick((1, 2, 4, 8, 14)))
+        self._deliver_all_messages()
+        if dice.flip(0.5):
+            self._play_last_acts()
+        player.finish()
+
+    def _change_and_repeat(self, acts: Sequence[Act]) -> None:
+        """Change the state, and begin some acts once more, so that they meet what has changed.
+
+        Here each act is as likely as any other, however rare it is in the mixes.
+        """
+        dice, name = self._dice, self._draw_frontend()
+        rare = [dice.pick([it for it in ACTS if ACTS[it].kind]) for _ in range(dice.pick((1, 2)))]
+        recovery = ["all_come_back"] if dice.flip(0.5) else []
+        self._make_changes(name, [recovery, rare, dice.pick(CHANGES)])
+        for act in acts:
+            self._begin_act(self._line_of(act, is_valid=True), dice.pick((name, "")))
+            self._deliver_due_messages()
+        self._time += 1
 
     def _play_last_acts(self) -> None:
         """Play the acts that are rare in the mix, and that need what a run has built up."""

@@ -5,7 +5,7 @@ It gives the verdicts of the search's `Stepper`, but memoises nothing: long runs
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
@@ -19,10 +19,14 @@ from malachi_model.checker.model.cluster.stepping import configuration_of, initi
 from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
+from malachi_model.checker.search.contract import call_model_function
+from malachi_model.checker.support.errors import FailedRun, ModelError
 from malachi_model.reference.frontend import Frontend
 
 if TYPE_CHECKING:
     from malachi_model.spec.answers import Answer
+
+_CACHE_IGNORES = ("call_model_function",)  # it only words errors
 
 
 class Played(NamedTuple):
@@ -31,6 +35,29 @@ class Played(NamedTuple):
     step: RunStep
     used: Used
     """The names that were used before it."""
+
+
+class Begun(NamedTuple):
+    """What it takes to run a step, or an act of the audit, again by itself."""
+
+    earlier: int
+    """How many steps were played before it."""
+    parts: tuple[Any, ...]
+    task: Task
+    """Its task, which asks for the faults that it has met."""
+
+
+def perform_step(cluster: Cluster, task: Task) -> list[str]:
+    """Run a task, with all its messages if it is atomic. Return the faults that could have hit."""
+    cluster.is_atomic, cluster.late, cluster.facts = task.is_whole, [], []
+    cluster.scripted = task.fault.split(" and ") if task.fault else []
+    pending, chances = [task], []
+    while pending:
+        cluster.following, cluster.possible, cluster.has_failed = [], [], False
+        cluster.perform(pending.pop())
+        chances += cluster.possible
+        pending += cluster.following[::-1] if task.is_whole else ()
+    return chances
 
 
 class Player(Cluster):
@@ -47,6 +74,10 @@ class Player(Cluster):
         """The messages under way, oldest first."""
         self.used = Used((0,) * script.frontends)
         self.played: list[Played] = []
+        self.begun: list[Begun] | None = None
+        """If it is a list, each step and each act of the audit is added to it."""
+        self.positions: Sequence[tuple[int, int]] = ()
+        """See `Situation.positions`."""
         self._running: RunStep | str = "the cluster starts"
         self.broken: frozenset[str] = frozenset()
         self.doubted: frozenset[str] = frozenset()
@@ -74,7 +105,14 @@ class Player(Cluster):
         """Return the current state as a `Situation` in which acts offer all sensible arguments."""
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, callers = not self.messages, self.callers
-        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
+        return Situation(
+            self.setup,
+            *seen,
+            is_random_run=True,
+            is_idle=is_idle,
+            callers=callers,
+            positions=self.positions,
+        )
 
     def frontend(self, name: str) -> Frontend:
         """Return the present state of a frontend."""
@@ -89,7 +127,7 @@ class Player(Cluster):
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
         self._running = step
         task, self.messages = step.take_task(self.messages)
-        self._is_hit, self._drawn = None if task.is_whole else is_hit, []
+        self._is_hit = None if task.is_whole else is_hit
         self.reached.add(task.name)
         self.messages += step.tag_messages(self.run_and_judge(task))
         if self.scripted or task.name == nothing_arrives.__name__:
@@ -128,13 +166,11 @@ class Player(Cluster):
 
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run one step, note in `broken` what it breaks, and return the messages that it leaves."""
-        self.is_atomic, self.late, self.facts, self._chances_met = task.is_whole, [], [], []
-        self.scripted, pending = task.fault.split(" and ") if task.fault else [], [task]
-        while pending:
-            self.following, self.possible, self.has_failed = [], [], False
-            self.perform(pending.pop())
-            self._chances_met += self.possible
-            pending += self.following[::-1] if task.is_whole else ()
+        before, self._drawn = tuple(self.parts), []
+        self._chances_met = perform_step(self, task)
+        if self.begun is not None:
+            faults = " and ".join(filter(None, (task.fault, *self._drawn)))
+            self.begun.append(Begun(len(self.played), before, task._replace(fault=faults)))
         observer = Observer(
             self._configuration, self.history, self._exposures, is_wrong=task.is_wrong
         )
@@ -143,3 +179,12 @@ class Player(Cluster):
         broken = broken_invariants(observer.answers) | repair_verdicts(self.facts)[0]
         self.broken = broken.difference(self._without)
         return self.following + self.late
+
+
+def play_as(who: str, player: Player, play: Callable[[], None]) -> None:
+    """Call what plays a run. If a rule raises, raise ModelError with the steps so far."""
+    try:
+        call_model_function(who, play)
+    except ModelError as error:
+        error.run = FailedRun(who, (*(str(it.step) for it in player.played), player.current))
+        raise

@@ -59,6 +59,7 @@ class ScriptShrinker:
         if self._trials > MOST_TRIALS:
             return False
         player = self._new_player(script or self.smallest.script)
+        player.positions = self.smallest.positions
         for step, used in steps:
             player.used = used._replace(records=(sum(used.records), *[0] * 8))
             if not player.broken and self._may_play(step, player):

@@ -1,0 +1,106 @@
+"""Runs one step of the cluster on a copy of the rules, such as the recorded ones.
+
+The acts of the cluster import the reference. So their modules are loaded a second time, and then
+import the copy. The types of states and messages are shared, so results can be compared.
+"""
+
+import builtins
+from collections.abc import Mapping, Sequence
+from importlib import import_module
+from importlib.machinery import SourceFileLoader
+from types import ModuleType
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls import repairs, rules
+from malachi_model.checker.model.cluster import cluster, leading
+from malachi_model.checker.model.cluster.state import Setup, Task
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.sampling.player import Begun, perform_step
+from malachi_model.checker.support.rule_copies import RuleCopy
+from malachi_model.reference.frontend import Frontend, RankFun
+from malachi_model.spec.values import replace
+
+OF_TASKS = sorted({function.__module__ for function in cluster.TASKS.values()})
+COPIED = frozenset({*OF_TASKS, leading.__name__, repairs.__name__, rules.__name__})
+"""The modules through which a step calls the reference."""
+
+
+class Result(NamedTuple):
+    """All that a step does."""
+
+    parts: Sequence[Any] = ()
+    sent: Sequence[Task] = ()
+    facts: Sequence[Fact] = ()
+    """What clients are told, and the phrases that describe the step."""
+    error: str = ""
+    """What was raised, if these rules cannot run the step."""
+
+
+class ClusterCopy:
+    """The acts and messages of the cluster, on one copy of the rules."""
+
+    def __init__(self, copy: RuleCopy, repair_names: frozenset[str]) -> None:
+        self._copy = copy
+        self._modules: dict[str, ModuleType] = {}
+        self._builtins = {**vars(builtins), "__import__": self._import}
+        self._error = ""
+        try:
+            for name in OF_TASKS:
+                self._module(name)
+            self._rules = self._module(repairs.__name__).rules_with(repair_names)
+            base = self._module(cluster.__name__).Cluster
+        except Exception as error:  # noqa: BLE001 - such as an act that needs a rule which is newer
+            self._error = _text_of(error)
+        else:
+            # Detectors and monitors judge the real run. They change nothing in it.
+            self._unjudged = type("Unjudged", (base,), {"emit": lambda *_: None})
+
+    def result_of(self, setup: Setup, step: Begun) -> Result:
+        """Run a step from the state in which it began, with the faults that it met."""
+        if self._error:
+            return Result(error=self._error)
+        # This function of the reference is called through the options of a frontend.
+        rank = setup.options.rank_fun
+        parts = _with_rank(step.parts, self._copy.counterpart(rank))
+        try:
+            own = self._unjudged(setup, self._rules, parts)
+            perform_step(own, step.task)
+        except Exception as error:  # noqa: BLE001 - such as a state that only the edit leads to
+            return Result(error=_text_of(error))
+        return Result(_with_rank(own.parts, rank), own.following + own.late, own.facts)
+
+    def _module(self, name: str) -> ModuleType:
+        if name not in self._modules:
+            module = ModuleType(name)
+            vars(module)["__builtins__"] = self._builtins
+            code = SourceFileLoader(name, str(import_module(name).__file__)).get_code(name)
+            assert code is not None, "it is Python source"
+            exec(code, vars(module))  # noqa: S102 - the project's own code
+            self._modules[name] = module
+        return self._modules[name]
+
+    def _import(
+        self,
+        name: str,
+        importer: Mapping[str, Any],
+        _locals: object = None,
+        names: Sequence[str] | None = None,
+        level: int = 0,
+    ) -> ModuleType:
+        if name in COPIED:
+            return self._module(name)
+        return self._copy.import_from(name, importer, None, names, level)
+
+
+def _with_rank(parts: Sequence[Any], rank: RankFun) -> list[Any]:
+    """Return a state in which each frontend ranks the brokers with this function."""
+    return [
+        replace(part, options=replace(part.options, rank_fun=rank))
+        if isinstance(part, Frontend) and part.options.rank_fun is not rank
+        else part
+        for part in parts
+    ]
+
+
+def _text_of(error: Exception) -> str:
+    return f"{type(error).__name__}: {error}"

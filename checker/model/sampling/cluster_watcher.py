@@ -1,0 +1,167 @@
+"""Plays the runs near an edit of the documented protocol or of its repairs.
+
+A run is played and judged like any other. Then each of its steps is run again, from the same state
+and with the same faults, on a copy of the edited rules and on a copy of the recorded ones.
+"""
+
+from collections.abc import Hashable, Iterator, Sequence
+from functools import partial
+from itertools import islice
+from typing import NamedTuple
+
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.scripts import parse_task
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import SHARED, Task, range_name, segment_name
+from malachi_model.checker.model.sampling.arguments import draw_positions
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
+from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy, Result
+from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
+from malachi_model.checker.model.sampling.player import Begun, Player, play_as
+from malachi_model.checker.support.differences import Names, differences, shown
+from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+STEPS_BACK = (0, 0, 0, 1, 2, 4, 8)
+"""How far before its place a run turns. What an edited step does often depends on the last few."""
+MOST_LINES = 4
+"""The most differences that are shown of one step."""
+WIDTH = 160
+NAMES: Names = {RangeId: range_name, SegmentId: segment_name}
+
+
+class History(NamedTuple):
+    """What a later run needs of the one that it leaves."""
+
+    steps: tuple[RunStep, ...] = ()
+    has_differed: bool = False
+    """Whether the edit has mattered in it, or in a run that it has left."""
+
+
+class ClusterWatcher:
+    """Plays runs of the cluster, and compares each step with the recorded rules."""
+
+    def __init__(self, sampler: ClusterSampler, edit: RuleEdit) -> None:
+        self._sampler, self._edit = sampler, edit
+        self._current = ClusterCopy(edit.current, sampler.repairs)
+        self._recorded = ClusterCopy(edit.recorded, sampler.repairs)
+        self._has_hidden_effects = bool(edit.declarations())
+
+    def watch(self, trial: Trial) -> Observation:
+        """Play a run, and compare its steps after the last turn. Raises ModelError as `play_as`."""
+        player, passed = self._play(trial), self._edit.taken
+        taken: set[str] = set()
+        places: dict[Hashable, Place] = {}
+        differing: list[tuple[Begun, Result, Result]] = []
+        for step in player.begun or ():
+            passed.clear()
+            after = self._current.result_of(player.setup, step)
+            if self._edit.is_all_probed and not (passed or after.error):
+                continue
+            before = self._recorded.result_of(player.setup, step)
+            taken |= passed
+            differs = before != after or bool(after.error)  # two errors are no agreement
+            if differs:
+                differing.append((step, before, after))
+            if differs or passed:
+                place = _place_after(player, step, frozenset(passed), differs=differs)
+                places.setdefault((place.kind, place.context, differs), place)
+        # Another state says more to a reader than another message.
+        differing.sort(key=lambda each: each[1].parts == each[2].parts)
+        difference = _difference(player, *differing[0]) if differing else None
+        has_differed = difference is not None or (trial.history or History()).has_differed
+        history = History(tuple(each.step for each in player.played), has_differed)
+        # A run that the edit has not changed needs no experiment: it is one of the recorded rules.
+        is_suspect = has_differed or self._has_hidden_effects
+        judge = self._sampler.new_violations if is_suspect else self._sampler.unexplained
+        return Observation(bool(judge(player)), taken, [*places.values()], difference, history)
+
+    def shrink_trial(self, trial: Trial) -> Script:
+        """Return a short script that breaks one of the invariants that a trial breaks."""
+        return self._sampler.shrink_player(_last_seed(trial), self._play(trial))
+
+    def _play(self, trial: Trial) -> Player:
+        dice = Dice(trial.seed)
+        player = self._sampler.new_player(_last_seed(trial), draw_cluster(dice))
+        player.positions = draw_positions(dice)
+        player.begun = []
+        play = partial(_turn, trial, player) if trial.turns else Drawer(dice, player).play
+        play_as("a random run near the edit", player, play)
+        return player
+
+
+def _last_seed(trial: Trial) -> int:
+    return trial.turns[-1].seed if trial.turns else trial.seed
+
+
+def _turn(trial: Trial, player: Player) -> None:
+    """Play a trial's history up to its last turn, and draw the rest with the acts of its lead."""
+    turn = trial.turns[-1]
+    dice = Dice(turn.seed)
+    for step in trial.history.steps[: max(0, turn.at - dice.pick(STEPS_BACK))]:
+        if not player.broken:
+            player.play(step)
+    player.begun = []
+    Drawer(dice, player).go_on([ACTS[name] for name in turn.lead])
+
+
+def _act_of(player: Player, step: Begun) -> Task:
+    """Return the task with which the act of a step has begun."""
+    if step.earlier == len(player.played):
+        return step.task
+    number = player.played[step.earlier].step.act
+    first = next(each.step for each in player.played if each.step.act == number)
+    return parse_task(first.line, is_atomic=False)
+
+
+def _place_after(player: Player, step: Begun, probes: frozenset[str], *, differs: bool) -> Place:
+    """Return the place after a step; for one of the audit, that before the audit."""
+    act = _act_of(player, step).name
+    context = act, bool(step.task.fault), player.script.replicas
+    at = min(step.earlier + 1, len(player.played))
+    return Place(probes or step.task.name, context, at, (act,), differs)
+
+
+def _difference(player: Player, step: Begun, before: Result, after: Result) -> Difference:
+    """Return a step in words, with the first few things that differ in its two results."""
+    act = _act_of(player, step)
+    words = act.words.removesuffix(" at once")
+    if step.task.name != act.name:
+        words += f", at its message {step.task.name}"
+    if step.task.fault:
+        words += f", but {step.task.fault}"
+    names = (*player.setup.frontends, *SHARED)
+    pairs = list(islice(_differing_lines(names, before, after), MOST_LINES))
+    return Difference(words, [_cut(old) for old, _ in pairs], [_cut(new) for _, new in pairs])
+
+
+def _differing_lines(
+    names: Sequence[str], before: Result, after: Result
+) -> Iterator[tuple[str, str]]:
+    """Yield pairs of lines. Messages and reports are shown only if nothing plainer differs."""
+    old, new = _story_of(before), _story_of(after)
+    if old != new or after.error:
+        yield old, new
+    if before.error or after.error:
+        return
+    compared = list(zip(names, before.parts, after.parts, strict=True))
+    if old == new and before.parts == after.parts:
+        compared = [("sent", before.sent, after.sent)]
+        if before.sent == after.sent:
+            compared = [("reported", before.facts, after.facts)]
+    for name, one, other in compared:
+        for path, was, now in differences(one, other, name, NAMES):
+            yield f"{path} is {shown(was, names=NAMES)}", f"{path} is {shown(now, names=NAMES)}"
+
+
+def _story_of(result: Result) -> str:
+    if result.error:
+        return f"these rules cannot run the step ({result.error})"
+    return "; ".join(each for each in result.facts if isinstance(each, str)) or "nothing to report"
+
+
+def _cut(line: str) -> str:
+    return line if len(line) <= WIDTH else f"{line[:WIDTH]} ..."

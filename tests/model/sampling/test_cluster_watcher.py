@@ -1,0 +1,135 @@
+"""The runs near an edit of the documented protocol or of its repairs."""
+
+import json
+from itertools import pairwise
+
+import pytest
+
+from bench.checkouts import Checkout
+from bench.design_changes import PATCHES, patched
+from malachi_model.checker.commands.core.protocols import PROTOCOLS, REPAIRED
+from malachi_model.checker.model.sampling.arguments import draw_positions
+from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy
+from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.near_edit import Trial, Turn
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.sampling.shrinking import script_of
+from malachi_model.checker.support.recorded_rules import current_sources
+from malachi_model.checker.support.rule_edits import RuleEdit
+
+pytestmark = pytest.mark.slow
+
+
+def edit_from(file, now, before):
+    """Return the edit that has led to today's rules, if a file had `before` in place of `now`."""
+    sources = current_sources()
+    assert now.encode() in sources[file]
+    return RuleEdit(
+        {**sources, file: sources[file].replace(now.encode(), before.encode())}, sources
+    )
+
+
+def first_seen(watcher, is_wanted):
+    seen = ((seed, watcher.watch(Trial(seed))) for seed in range(60))
+    return next(each for each in seen if is_wanted(each[1]))
+
+
+def drawn_run(seed):
+    dice = Dice(seed)
+    player = Player(draw_cluster(dice), REPAIRED.sampler().rules)
+    player.begun = []
+    Drawer(dice, player).play()
+    return player
+
+
+@pytest.fixture(scope="module")
+def refactoring():
+    return edit_from(
+        "coordinating.py", "replica_set[0] not in live", "replica_set[0] not in [*live]"
+    )
+
+
+def test_each_step_on_a_copy_of_the_rules_leads_to_the_state_of_the_real_run(refactoring):
+    copy, faults = ClusterCopy(refactoring.current, frozenset(REPAIRED.repairs)), 0
+
+    for player in map(drawn_run, range(5)):
+        for step, following in pairwise(player.begun):
+            assert tuple(copy.result_of(player.setup, step).parts) == following.parts
+            faults += bool(step.task.fault)
+
+    assert faults
+
+
+def test_a_refactoring_has_places_and_no_difference_and_a_turn_is_repeatable(refactoring):
+    watcher = REPAIRED.watcher(refactoring)
+    seed, seen = first_seen(watcher, lambda it: it.places)
+    place = seen.places[0]
+    trial = Trial(seed, (Turn(place.at, 1, place.lead),), seen.history)
+
+    turned = watcher.watch(trial)
+
+    assert seen.taken
+    assert (seen.difference, turned.difference, turned.is_broken) == (None, None, False)
+    assert turned.history != seen.history
+    assert turned == watcher.watch(trial)
+
+
+@pytest.mark.parametrize(
+    ("file", "now", "before", "said"),
+    [
+        ("coordinating.py", "if broker in live and (seg", "if not live and (seg", "fails over"),
+        ("refreshing.py", "def never_back(", "def older_name(", "cannot run the step"),
+        (
+            "hashing.py",
+            "def rank_of(",
+            "def rank_of(*_):\n    return 0\ndef unused(",
+            "replica_set",
+        ),
+    ],
+    ids=["a rule", "rules that cannot be loaded", "a function in the options"],
+)
+def test_a_step_with_another_result_is_shown(file, now, before, said):
+    watcher = REPAIRED.watcher(edit_from(file, now, before))
+
+    _, seen = first_seen(watcher, lambda it: said in str(it.difference))
+
+    assert seen.difference.before != seen.difference.after
+    assert any(place.differs for place in seen.places)
+
+
+def test_an_edit_of_a_repair_concerns_the_repaired_protocol_alone():
+    edit = edit_from("repairs.py", "never_back(view, request) != request", "False")
+
+    assert [each for each in PROTOCOLS if each.watcher(edit)] == [REPAIRED]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_run_with_another_end_plays_again_as_a_script(seed):
+    whole = drawn_run(seed)
+    player = Player(whole.script, whole.rules)
+    for each in whole.played[: len(whole.played) // 2]:
+        player.play(each.step)
+
+    Drawer(Dice(seed), player).go_on([])
+    again = Player(script_of(player), player.rules).play_script()
+
+    assert (again.parts, again.unmet, again.broken) == (player.parts, {}, frozenset())
+
+
+def test_drawn_positions_rise_and_some_gain_a_digit():
+    pairs = [pair for seed in range(5) for pair in pairwise(draw_positions(Dice(seed)))]
+
+    assert all(one < following for one, following in pairs)
+    assert any((one[1], following[1]) == (9, 10) for one, following in pairs)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["documented-one-bad-copy", "documented-positions-as-text"])
+def test_a_mistake_that_needs_a_rare_state_is_broken(name, tmp_path):
+    copy = Checkout(tmp_path)
+
+    with patched(copy, PATCHES / f"{name}.patch"):
+        done = copy.run("check", "-x", "--format", "json")
+
+    assert json.loads(done.stdout)["edit"]["outcome"] == "broken"
