@@ -19,6 +19,8 @@ from malachi_model.checker.support.exits import CommandError
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Sampled
+    from malachi_model.checker.model.defects.seeding import Defect
+    from malachi_model.checker.model.defects.target.seeding import TargetDefect
     from malachi_model.checker.model.sampling.campaign import Sampler, Tally
     from malachi_model.checker.model.sampling.near_edit import Watcher
     from malachi_model.checker.report.expectations import ExpectedSearch
@@ -94,6 +96,10 @@ class Protocol(ABC):
         """Return what plays its runs near an edit; None if the edit cannot concern it."""
         return None
 
+    def defects(self) -> "Sequence[Defect | TargetDefect]":
+        """Return the bugs that are seeded in its rules on purpose."""
+        return ()
+
     def expected_searches(self) -> "list[ExpectedSearch]":
         """Return its defects and findings that a search has to show."""
         return []
@@ -143,6 +149,11 @@ class _OfCalls(Protocol):
 
 
 class _Documented(_OfCalls):
+    def defects(self) -> "Sequence[Defect]":
+        from malachi_model.checker.model.defects.defects import DEFECTS
+
+        return DEFECTS
+
     def expected_searches(self) -> "list[ExpectedSearch]":
         from malachi_model.checker.report.expectations import expected_records
 
@@ -182,11 +193,15 @@ class _Target(Protocol):
         is_concerned = TargetWatcher.is_concerned(edit)
         return TargetWatcher(edit, TARGET_SAMPLER.roles) if is_concerned else None
 
-    def play_defects(self) -> "list[TargetResult]":
+    def defects(self) -> "Sequence[TargetDefect]":
         from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+
+        return TARGET_DEFECTS
+
+    def play_defects(self) -> "list[TargetResult]":
         from malachi_model.checker.report.target_defects import play_defect
 
-        return [play_defect(each) for each in TARGET_DEFECTS]
+        return [play_defect(each) for each in self.defects()]
 
 
 def protocol_with(repairs: Collection[str]) -> Protocol:
