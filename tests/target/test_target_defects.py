@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import defects
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.defects.target import catalogue
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.statements import INVARIANTS
@@ -66,7 +66,7 @@ def test_all_saved_defects_play_again_and_the_report_fits_its_schema(tmp_path, c
 
 def test_a_defect_that_does_no_harm_fails_the_command(monkeypatch, capsys):
     harmless = replace(TARGET_DEFECTS[0], mistake=lambda _node, _event: None)
-    monkeypatch.setattr(defects, "TARGET_DEFECTS", [harmless])
+    monkeypatch.setattr(catalogue, "TARGET_DEFECTS", [harmless])
 
     assert run(["defects", "--protocol", "target"]) == Exit.BROKEN
     assert capsys.readouterr().out.endswith("1 defect, 1 survivor\n")
