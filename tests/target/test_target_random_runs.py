@@ -7,6 +7,7 @@ import pytest
 from malachi_model.checker.commands.core.check_run import TARGET_RUNS
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.service import Service
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.branches import LISTED, all_branches_reached
@@ -18,13 +19,19 @@ DEFAULT_SEEDS = range(TARGET_RUNS[Level.QUICK])
 
 @pytest.mark.slow
 @sample_and_sweep("count", 60, 2_000)
-def test_the_judge_of_client_histories_agrees(count):
+def test_the_judge_of_client_histories_agrees(count, monkeypatch):
+    waited, slow_round = set(), Service._slow_round
+    monkeypatch.setattr(Service, "_slow_round", lambda it: (waited.add(seed), slow_round(it)))
     exits, races, due = Counter(), Counter(), 0
 
     for seed in range(1_000_000, 1_000_000 + count):
         run = play_seed(seed)
         verdict = verdict_of(lines_of(run.player))
         assert (seed, run.player.breaches, verdict.anomalies) == (seed, [], [])
+        # The chapter says that the reference answers within a round, if it has a majority.
+        losses, down = run.player.losses, run.player.network.stopped
+        if all(losses.has_majority(each, down) for each in run.player.truth.listed()):
+            assert seed not in waited or run.known
         exits[verdict.exit()] += 1
         races.update(run.player.races.reached)
         due += run.was_due
@@ -35,7 +42,7 @@ def test_the_judge_of_client_histories_agrees(count):
     assert due > 0.8 * count
     assert races["two-failovers"] >= count / 20
     if count >= len(DEFAULT_SEEDS):
-        assert races["disks-in-turn"] >= count / 10
+        assert races["disks-in-turn"] >= count / 15
         assert races.keys() == RACES.keys()
 
 

@@ -262,15 +262,17 @@ def is_applied(listing: Listing, request: RequestId) -> bool:
 def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | None:
     """[TGT-32] A position only rises, by a commit that is not refused, or goes with its topic."""
     before, after = change.before.positions, change.after.positions
-    cause = change.after.cause
     if after == before or (not change.after.topic.exists and after == Map()):
         return None
-    if isinstance(cause, Forward) and isinstance(commit := cause.operation, Commit):
-        key, result = (commit.group, commit.range_id), truth.calls[cause.request].result
-        is_upward = key not in before or before[key] < commit.cursor
-        is_refused = isinstance(result, Refusal) and result.is_definite
-        if is_upward and not is_refused and after == before.set(key, commit.cursor):
-            return None
+    asked = {
+        ((commit.group, commit.range_id), commit.cursor)
+        for call in truth.calls.values()
+        if isinstance(commit := call.operation, Commit)
+        and not (isinstance(call.result, Refusal) and call.result.is_definite)
+    }
+    is_upward = all(key in after and after[key] >= cursor for key, cursor in before.items())
+    if is_upward and set(after.items()) - set(before.items()) <= asked:
+        return None
     return f"the positions in {change.after.topic.name} change, and no commit explains it"
 
 

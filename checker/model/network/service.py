@@ -106,7 +106,7 @@ class Service:
         self.dead = frozenset(layout.brokers) & stopped
         self.frontends = [each for each in layout.frontends if each not in stopped]
         self.is_due = False
-        self.slow_rounds = 0
+        self._slow_rounds = 0
         """For how many rounds requests have waited, on links that were neither cut nor limited."""
         settings = layout.settings
         self._is_patient = settings.patience >= LEAST_PATIENCE and settings.timeout >= LEAST_TIMEOUT
@@ -182,13 +182,13 @@ class Service:
         # Most designs need no timer at a store, so those fire only when somebody has to wait.
         self._fire(node for node in self.network.nodes if is_overdue or node not in self.live)
         asked: dict[Address, tuple[RequestId, Address]] = {}
-        begun = self.slow_rounds
+        begun = self._slow_rounds
         for client in clients:
             self._deliver(self.dice.randrange(12))
             if client in asked:
                 if self._result(asked[client][0]) is None:
                     self._deliver()
-                self._demand_success(*asked[client], has_waited=self.slow_rounds > begun)
+                self._demand_success(*asked[client], has_waited=self._slow_rounds > begun)
             request = player.next_request(client)
             if client == WRITER:
                 operation: Operation = self.workload.produce(request, self.plan.names[0])
@@ -198,10 +198,10 @@ class Service:
             asked[client] = player.ask(client, frontend, operation), frontend
         self._deliver()
         for request, frontend in asked.values():
-            self._demand_success(request, frontend, has_waited=self.slow_rounds > begun)
+            self._demand_success(request, frontend, has_waited=self._slow_rounds > begun)
 
     def _slow_round(self) -> None:
-        self.slow_rounds += 1
+        self._slow_rounds += 1
         self._round((), is_overdue=True)
 
     def _lone_round(self, frontend: Address, deliver: Callable[[], None]) -> None:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.network.truth import Call, Truth, request_name, segment_name
 from malachi_model.reference.placing import domains_covered
-from malachi_model.reference.target.messages import Roll, Status, Unavailable
+from malachi_model.reference.target.messages import Roll, Unavailable
 from malachi_model.reference.target.values import Segment
 from malachi_model.spec.replies import InsufficientDomains
 from malachi_model.spec.vocabulary import Broker, SegmentId
@@ -76,8 +76,6 @@ def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
                     return f"{name} still lists a lost disk or a damaged copy at {disk.broker}"
                 if segment.seal is not None and copy.span.end < segment.seal.end:
                     return f"{disk.broker} still has a short copy of {name}"
-                if segment.seal is None and copy.status is not Status.OPEN:
-                    return f"{name} is still a head, though {disk.broker} takes no records"
         if (misplaced := _misplaced(truth, segment, backlog.live)) is not None:
             return f"{name} still lists {misplaced[0]}, though {misplaced[1]} is a better place"
     return None

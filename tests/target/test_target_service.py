@@ -1,0 +1,190 @@
+"""When service is due, what it leaves free, and which faults of the protocol are known."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
+from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.random_runs import play_script, serve_after
+from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
+from malachi_model.reference.target import store
+from malachi_model.reference.target.events import Tick
+from malachi_model.reference.target.messages import Produce, Replicate
+from malachi_model.spec.clauses import TARGET, page
+from malachi_model.spec.commands import SplitRange
+from tests.support.target_edits import edited
+from tests.support.target_stage import ROOT, Stage, batch, kind
+
+UNSERVED = {"every_valid_request_succeeds"}
+
+
+def served(stage, **plan):
+    return play_script(stage.network.layout, [*stage.script, Serve(0, ("t",), **plan)])
+
+
+def two_dead_brokers():
+    """Two of five brokers die, and they are those that the first head would prefer."""
+    rehearsal, stage = Stage(5), Stage(5)
+    rehearsal.produce("a")
+    for broker in rehearsal.brokers()[:2]:
+        stage.do(Stop(broker, is_final=True))
+    for _ in range(3):
+        stage.tick("f1")
+    return stage
+
+
+def head_on_replaced_disks():
+    stage = Stage()
+    stage.do(LoseDisk("b1"))
+    stage.do(LoseDisk("b2"))
+    stage.begin(batch("a"))
+    return stage
+
+
+@pytest.mark.parametrize("is_healed", [False, True])
+@pytest.mark.parametrize("fault", ["blank", "dead", "damaged"])
+def test_a_second_loss_leaves_service_due_only_after_healing(fault, is_healed):
+    stage = Stage(5)
+    stage.produce("a")
+    segment = stage.segment().id
+    for broker in stage.brokers()[:2]:
+        faults = {"blank": LoseDisk(broker), "dead": Stop(broker, is_final=True)}
+        stage.do(faults.get(fault, DamageCopy(broker, segment)))
+        stage.coordinate(8 if is_healed else 0)
+
+    run = serve_after(stage.network.layout, stage.script)
+
+    assert (run.was_due, run.broken, run.known) == (is_healed, set(), set())
+
+
+def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
+    stage = Stage()
+    stage.produce("a")
+    with edited(
+        "store",
+        "segment_id: replace(copy, status=Status.FENCED)",
+        "segment_id: replace(copy, status=Status.DAMAGED)",
+    ):
+        stage.do(Restart("b1"))
+        stage.do(Restart("b2"))
+
+        assert served(stage).broken == UNSERVED
+
+
+def test_a_dead_broker_does_not_return():
+    stage = Stage()
+    stage.do(Stop("b1", is_final=True))
+
+    assert not any(map(stage.network.is_possible, [Restart("b1"), LoseDisk("b1")]))
+
+
+@pytest.mark.parametrize("story", ["restart", "all suspected", "replaced disks"])
+def test_a_head_that_opens_on_lost_disks_is_a_known_fault(story):
+    stage = head_on_replaced_disks() if story == "replaced disks" else two_dead_brokers()
+    if story == "restart":
+        stage.do(Restart("f1"))
+    if story == "all suspected":
+        stage.tick("f1", suspects=stage.network.layout.brokers)
+    stage.begin(batch("a"))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken, run.known) == (True, set(), {"dead-head"})
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        ("placement", "broker not in suspects,", "True,"),
+        ("producing", "produce.topic, key, suspects)", "produce.topic, key, frozenset())"),
+    ],
+)
+def test_a_head_that_opens_on_dead_brokers_against_warnings_is_harm(edit):
+    with edited(*edit):
+        stage = two_dead_brokers()
+        stage.begin(batch("a"))
+
+        assert served(stage).broken == UNSERVED
+
+
+def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
+    with edited("store", "if listed == store.disk:", "if True:"):
+        assert served(head_on_replaced_disks()).broken == UNSERVED
+
+
+def test_a_move_to_a_spare_that_was_just_lost_is_a_known_fault():
+    stage = Stage(4)
+    stage.produce("a")
+    good, unlucky, slow = stage.brokers()
+    (spare,) = set(stage.network.layout.brokers) - {good, unlucky, slow}
+    stage.is_cut = kind(None, to=slow)
+    stage.produce("b")
+    stage.roll()
+    stage.coordinate(4, suspects=[good], hold=kind("MoveReplica"))
+    stage.do(LoseDisk(spare))
+    stage.do(LoseDisk(unlucky))
+    stage.release()
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken, run.known) == (True, set(), {"last-copy"})
+
+
+@pytest.mark.parametrize(("records", "known"), [(10, set()), (50, {"quiet-half"})])
+def test_a_consume_that_times_out_in_a_long_parent_is_a_known_fault(records, known):
+    stage = Stage()
+    stage.ask(Produce("t", batch("a").records * records))
+    stage.ask(SplitRange(ROOT))
+
+    run = served(stage, limits_links=True)
+
+    assert (run.broken, run.known) == (set(), known)
+
+
+def test_the_chapter_names_each_known_fault():
+    assert all(f"(`{name}`)" in page(TARGET) for name in (*KNOWN_FAULTS, *UNJUDGED_FAULTS))
+
+
+@pytest.mark.parametrize(("asked", "broken"), [("1 + job.ticks", set()), ("1", UNSERVED)])
+def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
+    stage = Stage()
+    stage.produce("a")
+    stage.roll()
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+    with edited("consuming", "in segment.replicas)", f"in segment.replicas[: {asked}])"):
+        assert served(stage).broken == broken
+
+
+@pytest.mark.slow
+def test_healing_may_take_one_segment_after_the_other():
+    stage = Stage()
+    for _ in range(BACKLOG_ROUNDS):
+        stage.produce("a")
+        stage.roll()
+    stage.do(LoseDisk("b1"))
+    heal = "heal(coordinator, topic, segment, event.suspects)"
+    one = f"if work := [*{heal}]:\n            yield from work\n            return"
+
+    with edited("coordinator", f"yield from {heal}", one):
+        run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
+
+
+def test_a_primary_may_replicate_at_its_tick():
+    waiting = {}
+
+    def step(node, event):
+        if isinstance(event, Tick):
+            return node, tuple(waiting.pop(node.disk, ()))
+        after, sends = store.step(node, event)
+        later = [each for each in sends if isinstance(each.message, Replicate)]
+        waiting.setdefault(node.disk, []).extend(later)
+        return after, tuple(each for each in sends if each not in later)
+
+    run = serve_after(Stage().network.layout, [], replace(Roles(), store=step))
+
+    assert (run.was_due, run.broken) == (True, set())
