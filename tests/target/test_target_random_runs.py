@@ -20,7 +20,7 @@ DEFAULT_SEEDS = range(TARGET_RUNS[Level.QUICK])
 @pytest.mark.slow
 @sample_and_sweep("count", 60, 2_000)
 def test_the_judge_of_client_histories_agrees(count, monkeypatch):
-    waited, slow_round = set(), Service._slow_round
+    waited, slow_round = set(), Service._slow_round  # noqa: SLF001 - to see who waits
     monkeypatch.setattr(Service, "_slow_round", lambda it: (waited.add(seed), slow_round(it)))
     exits, races, due = Counter(), Counter(), 0
 

@@ -193,5 +193,18 @@ def _most_like(
         for each, other in among.items()
         if each[:3] == wanted[:3] and getattr(other, "request", None) == request
     ]
+    if not alike and request is not None:
+        # Without an earlier roll or split, the request goes to another segment and its brokers.
+        alike = [
+            each
+            for each, other in among.items()
+            if (each.kind, getattr(other, "request", None)) == (wanted.kind, request)
+            and _segment_in(other) != _segment_in(message)
+        ]
     same = [each for each in alike if among[each] == message]
     return next(iter(same or alike[-1:]), None)
+
+
+def _segment_in(message: Message | None) -> object:
+    segment = getattr(message, "segment", None)
+    return getattr(message, "segment_id", None) if segment is None else segment.id
