@@ -1,7 +1,7 @@
-"""Makes `diagrams/explorer.png`, the README's picture: `python -m bench.picture`. Needs Chromium.
+"""Makes the screenshots in `diagrams/`: `python -m bench.picture`. Needs Chromium.
 
-The picture shows the end of a lesson beside the same steps under a defect. It contains a checksum
-of what it shows, by which a test notices that it is stale.
+One shows the end of a lesson beside the same steps under a defect. The other, for the README, shows
+a failover of the target. Each has a checksum of what it shows, so a test notices if it is stale.
 """
 
 import zlib
@@ -9,7 +9,7 @@ from pathlib import Path
 from shutil import which
 from threading import Thread
 
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Browser, sync_playwright
 
 from malachi_model.checker.tools.explorer.links import Link, checksum
 from malachi_model.checker.tools.explorer.screen_types import Screen, ScreenRequest
@@ -19,6 +19,8 @@ from malachi_model.checker.tools.explorer.subjects import open_subject
 from malachi_model.checker.tools.explorer.terminal import box_lines
 
 FILE = Path(__file__).parent.parent / "diagrams" / "explorer.png"
+TARGET_FILE = FILE.with_name("target.png")
+TARGET_LESSON, TASK = "target-lesson-2", 5
 LESSON, DEFECT = "lesson-2", "D03"
 WIDTH = 1150
 """The width in pixels: just enough to show two sets of rules side by side."""
@@ -37,6 +39,13 @@ def screen() -> Screen:
     )
 
 
+def target_screen() -> Screen:
+    """Return the screen of a failover in which only the short copy has answered its fence."""
+    film = handle_request(ScreenRequest(TARGET_LESSON)).film
+    assert film is not None
+    return handle_request(ScreenRequest(TARGET_LESSON, frame=film.stops[TASK - 1]))
+
+
 def mark(shown: Screen) -> bytes:
     """Return a PNG text chunk with a checksum of a screen's steps, states and broken invariants."""
     sides = [
@@ -47,27 +56,39 @@ def mark(shown: Screen) -> bytes:
     return len(text).to_bytes(4) + b"tEXt" + text + zlib.crc32(b"tEXt" + text).to_bytes(4)
 
 
+def shoot_comparison(browser: Browser, address: str) -> bytes:
+    """Return a screenshot of the two panels of a comparison."""
+    page = browser.new_page(viewport={"width": WIDTH, "height": 1400}, device_scale_factor=SCALE)
+    page.goto(address)
+    page.evaluate("queue")
+    page.add_style_tag(content=".cards { visibility: hidden; }")  # the lower edge would cut it
+    top = page.evaluate("$('state').getBoundingClientRect().top") - 10
+    boxes = page.locator(".brokers").evaluate_all(
+        "all => all.map(it => it.getBoundingClientRect())"
+    )
+    bottom = max(each["bottom"] for each in boxes)
+    return page.screenshot(clip={"x": 0, "y": top, "width": WIDTH, "height": bottom + 6 - top})
+
+
+def shoot_window(browser: Browser, address: str) -> bytes:
+    """Return a screenshot of the smallest window that has the text beside the cluster."""
+    page = browser.new_page(viewport={"width": 1200, "height": 660})
+    page.goto(address)
+    page.evaluate("queue")
+    return page.screenshot()
+
+
 def main() -> None:
-    """Open the screen in Chromium, and write the picture."""
-    shown = screen()
+    """Open the screens in Chromium, and write the pictures."""
+    pictures = ((FILE, screen(), shoot_comparison), (TARGET_FILE, target_screen(), shoot_window))
     with ExplorerServer() as server, sync_playwright() as driver:
         Thread(target=server.serve_forever, daemon=True).start()
         browser = driver.chromium.launch(executable_path=which("chromium"), args=GREY_TEXT)
-        page = browser.new_page(
-            viewport={"width": WIDTH, "height": 1400}, device_scale_factor=SCALE
-        )
-        page.goto(f"{server.address}#{shown.link}")
-        page.evaluate("queue")
-        page.add_style_tag(content=".cards { visibility: hidden; }")  # the lower edge would cut it
-        top = page.evaluate("$('state').getBoundingClientRect().top") - 10
-        boxes = page.locator(".brokers").evaluate_all(
-            "all => all.map(it => it.getBoundingClientRect())"
-        )
-        bottom = max(each["bottom"] for each in boxes)
-        png = page.screenshot(clip={"x": 0, "y": top, "width": WIDTH, "height": bottom + 6 - top})
+        for file, shown, shoot in pictures:
+            png = shoot(browser, f"{server.address}#{shown.link}")
+            size = file.write_bytes(png[:HEADER] + mark(shown) + png[HEADER:])
+            print(f"{file}: {size:,} bytes")
         server.shutdown()
-    size = FILE.write_bytes(png[:HEADER] + mark(shown) + png[HEADER:])
-    print(f"{FILE}: {size:,} bytes")
 
 
 if __name__ == "__main__":

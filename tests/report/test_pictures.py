@@ -131,6 +131,14 @@ def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invar
     assert [bool(side.violations) for side in shown.sides] == [False, True]
 
 
+def test_the_picture_of_the_target_is_small_and_not_stale() -> None:
+    """Run `python -m bench.picture`, and commit what it writes."""
+    png = picture.TARGET_FILE.read_bytes()
+
+    assert png[picture.HEADER :].startswith(picture.mark(picture.target_screen()))
+    assert len(png) < 150_000
+
+
 @pytest.mark.slow
 def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
     made: tuple[GraphDrawing, ...],

@@ -82,7 +82,7 @@ def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request()
     assert healed.sides[0].verdict.startswith("The cluster serves and heals")
     assert not healed.sides[0].is_excused
     assert not any("not promised" in each for each in healed.sides[0].laws)
-    assert int(healed.messages[0].split()[1]) > 20
+    assert any("MoveReplica of t/r0/s0" in each for each in healed.messages)
     assert "p1.1: produce 1 record to t, key a => stored at offset 0 of t/r0\n" in picture(healed)
     assert choose(healed, "ms pass").sides[0].verdict == "No invariant is broken"
 
@@ -125,7 +125,8 @@ def test_a_defect_opens_at_its_breach_and_can_be_compared_with_the_true_roles():
     assert screen.breaking == [screen.at]
     assert screen.choices == []
     assert screen.sides[0].violations[0].clause == "TGT-8"
-    assert screen.sides[1].notes == [f"Under these rules, step {screen.at} cannot happen."]
+    assert screen.sides[1].notes[0].startswith(f"Under these rules, step {screen.at} cannot")
+    assert screen.sides[1].violations == []
     assert "Append p1.1" in "".join(fromstring(screen.diagram).itertext())  # noqa: S314
 
     swapped = ask(screen.link, swap=True)

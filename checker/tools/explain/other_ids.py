@@ -43,7 +43,7 @@ from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.report.target_runs import script_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_clause
-from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.explorer.lessons import all_lessons
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
@@ -218,7 +218,7 @@ def describe_scope(name: str) -> Facts:
 
 def describe_lesson(name: str) -> Facts:
     """Describe a lesson without giving away its answer."""
-    lesson = lessons()[name]
+    lesson = all_lessons()[name]
     yield from (("title", lesson.title), ("story", lesson.story), ("question", lesson.question))
     yield "take it", f"malachi-model explore {name}"
 
@@ -426,7 +426,7 @@ OTHERS = (
     Catalogue("defect of the target", target_defect_names, describe_target_defect),
     Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
-    Catalogue("lesson", lessons, describe_lesson),
+    Catalogue("lesson", all_lessons, describe_lesson),
     Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, describe_call),
     *map(mention_catalogue, ("functions", "commands", "replies")),
     Catalogue(

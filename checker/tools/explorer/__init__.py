@@ -7,7 +7,8 @@ display for the resulting state, which `snapshots` describes and `picture` draws
 The page in `web/` and the `terminal` only display screens. The page gets them from the `server`, or
 on the site from the same code running in the browser (`bundle`).
 
-A run of the target protocol has its own steps (`target_walk`), picture and screens.
+A run of the target protocol has its own steps (`target_walk`), picture and screens. Its
+picture moves (`target_film`), and quotes the code that took each step (`target_reasons`).
 
 An event log has no steps to choose. `log_excerpts` judges it once and draws a few events
 (`logged_state`), and the link holds these pictures (`excerpts`).

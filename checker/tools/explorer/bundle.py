@@ -130,7 +130,7 @@ def write_explorer(
     Without the files of Pyodide, the page only explains how to run the explorer locally.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    for name in ("index.html", "explorer.css", "explorer.js"):
+    for name in ("index.html", "explorer.css", "explorer.js", "film.css", "film.js", "stage.js"):
         copyfile(WEB / name, folder / name)
     copyfile(WEB / "engine-pyodide.js", folder / "engine.js")
     packed = None

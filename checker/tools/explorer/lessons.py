@@ -1,10 +1,10 @@
-"""Reads the explorer's lessons from `lessons.toml`.
+"""Reads the explorer's lessons from `lessons.toml` and `target_lessons.toml`.
 
 A lesson has a question, a run that demonstrates the answer, and answers to choose from.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 
 from malachi_model.checker.support.inputs import shipped_toml
@@ -18,6 +18,8 @@ class LessonTask:
     """The instruction: what to look at in the picture, and what to do next."""
     step: str
     """The label of the step that completes this task."""
+    then: list[str] = field(default_factory=list)
+    """In a lesson on the target, the steps that follow by themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +47,31 @@ class Lesson:
     beside: str = ""
     """The name of a defect with which the user is invited to replay the lesson's run."""
     what_if: str = ""
+    rule: str = ""
+    """In a lesson on the target, a defect that the roles have from the start."""
 
 
 @cache
 def lessons() -> Mapping[str, Lesson]:
-    """Return the lessons in order, keyed by the names that open them."""
-    entries = shipped_toml("malachi_model.checker.tools.explorer", "lessons.toml")["lesson"]
+    """Return the lessons on the documented protocol in order, by the names that open them."""
+    return _read("lessons.toml", "lesson")
+
+
+@cache
+def target_lessons() -> Mapping[str, Lesson]:
+    """Return the lessons on the target protocol in order, by the names that open them."""
+    return _read("target_lessons.toml", "target-lesson")
+
+
+def all_lessons() -> Mapping[str, Lesson]:
+    """Return the lessons on both protocols."""
+    return {**target_lessons(), **lessons()}
+
+
+def _read(file: str, prefix: str) -> Mapping[str, Lesson]:
+    entries = shipped_toml("malachi_model.checker.tools.explorer", file)["lesson"]
     return {
-        f"lesson-{number}": Lesson(
+        f"{prefix}-{number}": Lesson(
             **{
                 **entry,
                 "tasks": [LessonTask(**each) for each in entry["tasks"]],

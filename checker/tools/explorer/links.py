@@ -35,6 +35,8 @@ class Link:
     """A checksum of the state that the author of the link saw."""
     at: int | None = None
     """The number of steps after which the state is shown; None for the default position."""
+    frame: int | None = None
+    """Within a step that ends the faults of the target: how many actions of the run are shown."""
     steps: tuple[str, ...] | None = None
     """The ids of the steps taken. None means the stored run of the lesson, defect or case."""
     case: str = ""
@@ -57,11 +59,17 @@ def parse_link(text: str) -> Link:
     pairs = (each.partition("=") for each in fragment.split("&"))
     known = {each.name for each in fields(Link)}
     said = {key: unquote(value) for key, _, value in pairs if key in known}
-    at, steps = said.pop("at", None), said.pop("steps", None)
-    if at is not None and not re.fullmatch(r"[0-9]{1,9}", at):
-        raise ExplorerError(DAMAGED.format("`at` is no number"))
+    at, frame = _pop_number(said, "at"), _pop_number(said, "frame")
+    steps = said.pop("steps", None)
     taken = None if steps is None else () if steps in {"", "none"} else tuple(steps.split(","))
-    return Link(**said, at=None if at is None else int(at), steps=taken)
+    return Link(**said, at=at, frame=frame, steps=taken)
+
+
+def _pop_number(said: dict[str, str], key: str) -> int | None:
+    text = said.pop(key, None)
+    if text is not None and not re.fullmatch(r"[0-9]{1,9}", text):
+        raise ExplorerError(DAMAGED.format(f"`{key}` is no number"))
+    return None if text is None else int(text)
 
 
 def pack(text: str) -> str:

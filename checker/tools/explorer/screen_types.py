@@ -1,6 +1,7 @@
 """What the explorer is asked, and the screens with which it answers."""
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from malachi_model.checker.tools.explorer import subjects
 from malachi_model.checker.tools.explorer.costs import user_impact
@@ -8,7 +9,7 @@ from malachi_model.checker.tools.explorer.lessons import LessonAnswer
 from malachi_model.checker.tools.explorer.open_run import ViolationSearch
 from malachi_model.checker.tools.explorer.picture import Box
 from malachi_model.checker.tools.explorer.stages import Choice
-from malachi_model.spec.clauses import clauses
+from malachi_model.spec.clauses import Clause, clauses
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,14 @@ class ScreenRequest:
     """The time limit, in seconds, for a search for a violation from the current state."""
     save: bool = False
     draw: bool = False
+    frame: int | None = None
+    """For the target, the number of actions after which the state is to be shown."""
+    go_on: bool = False
+    """For the target: show the next frame. At the run's end, the cluster goes on by itself."""
+    held: tuple[str, ...] = ()
+    """The messages that do not arrive when the cluster goes on."""
+    shows_routine: bool = False
+    """Whether going on stops at routine polling too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +83,65 @@ class Guide:
 
 
 @dataclass(frozen=True, slots=True)
+class Reason:
+    """A function that decided a step of the target, in the words of its source."""
+
+    sentence: str
+    clauses: list[Clause]
+    guards: list[str] = field(default_factory=list)
+    """The comments of the branches that it took."""
+    place: str = ""
+    code: list[tuple[str, bool]] = field(default_factory=list)
+    """Its lines, and whether each ran."""
+    is_defect: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Flight:
+    """A message of the target, between two nodes of the picture."""
+
+    id: str
+    sender: str
+    to: str
+    kind: str
+    content: str
+    meaning: str
+    is_routine: bool
+
+
+class Frame(NamedTuple):
+    """One action on the timeline. A step that ends the faults has many, and any other has one."""
+
+    label: str
+    kind: str
+
+
+@dataclass(frozen=True, slots=True)
+class Film:
+    """What the page needs to move the picture of the target."""
+
+    frame: int
+    frames: list[Frame]
+    flights: list[Flight]
+    arrived: Flight | None
+    """The message that the last action delivered or lost."""
+    is_lost: bool
+    actor: str
+    due: str
+    """The message or node of the run's next action."""
+    menus: dict[str, list[Choice]]
+    """The choices of each node and message."""
+    reasons: list[Reason]
+    effect: str
+    is_midway: bool
+    """Whether the frame is within a step that ends the faults, where nothing can be chosen."""
+    stops: tuple[int, ...] = ()
+    """The frames at which a lesson waits for its reader."""
+    is_at_rest: bool = False
+    """Whether the cluster was asked to go on, and has nothing to do."""
+
+
+@dataclass(frozen=True, slots=True)
 class Screen:
     """Everything that the explorer displays at one position of a run."""
 
@@ -108,6 +176,7 @@ class Screen:
     """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
     words: dict[str, str] = field(default_factory=dict)
     """The words of the picture with their meanings, unless they are the documented protocol's."""
+    film: Film | None = None
 
 
 def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") -> ShownViolation:

@@ -21,7 +21,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import links, open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
 from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
-from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.explorer.lessons import all_lessons, lessons
 from malachi_model.checker.tools.explorer.links import version
 from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
 from malachi_model.checker.tools.explorer.picture import Box, draw_clusters, mark_changes
@@ -307,5 +307,5 @@ def answer(text: str) -> str:
             return json.dumps({"screen": handle_request(ScreenRequest(**asked))}, default=_fields)
     except (links.ExplorerError, UnreadableError, CommandError) as error:
         return json.dumps({"error": str(error)})
-    questions = {name: each.question for name, each in lessons().items()}
+    questions = {name: each.question for name, each in all_lessons().items()}
     return json.dumps({"catalog": list(catalog()), "questions": questions})

@@ -18,6 +18,9 @@ FILES = {
     "/": ("index.html", "text/html"),
     "/explorer.css": ("explorer.css", "text/css"),
     "/explorer.js": ("explorer.js", "text/javascript"),
+    "/film.css": ("film.css", "text/css"),
+    "/film.js": ("film.js", "text/javascript"),
+    "/stage.js": ("stage.js", "text/javascript"),
     "/engine.js": ("engine-server.js", "text/javascript"),
 }
 LONGEST = 200

@@ -45,7 +45,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStepper
-from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
+from malachi_model.checker.tools.explorer.lessons import Lesson, lessons, target_lessons
 from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpack
 from malachi_model.checker.tools.explorer.stages import (
     ModelStepper,
@@ -229,6 +229,8 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
 def catalog() -> Iterator[MenuEntry]:
     """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
+    for name, lesson in target_lessons().items():
+        yield MenuEntry("Target lessons", name, lesson.title)
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
     yield from (MenuEntry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)

@@ -1,4 +1,4 @@
-"""Draws a cluster of the target protocol: a card for each node, and one for the clients."""
+"""Draws a cluster of the target protocol: its nodes, and the copies on their disks."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import fields
@@ -13,13 +13,14 @@ from malachi_model.checker.model.network.truth import (
     segment_name,
 )
 from malachi_model.checker.support.wording import counted, printable
-from malachi_model.checker.tools.explorer.picture import MOST_RECORDS, Box
+from malachi_model.checker.tools.explorer.picture import Box
+from malachi_model.checker.tools.explorer.target_copies import Column, columns_of
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import RequestId, Span
+from malachi_model.reference.target.values import RequestId
 from malachi_model.reference.target.vnode import Vnode
 
 WORDS = {
@@ -30,9 +31,13 @@ WORDS = {
     "b1#2": "A new disk of the broker b1, after it lost one.",
     "[0: p1.1]": "The record at offset 0, which the request p1.1 produced.",
     "holds below 2": "The primary knows that this replica has the offsets 0 and 1.",
-    "fenced": "The copy takes no more batches.",
+    "✓, acked 2": "Clients were told of the records below offset 2. These must never be lost.",
+    "fence 2": "The copy ends at 2, and takes no more batches.",
+    "missing": "This replica lacks a record that is acknowledged, or below the seal.",
+    "✗, disk lost": "The segment still lists a disk that this broker has lost.",
+    "cut off": "The record lies above the seal, so no consumer gets it.",
     "closes": "The node fences a segment's replicas, levels their copies, and asks for the seal.",
-    "sealed at 2": "The vnode has recorded the segment's end. Its last record has the offset 1.",
+    "seal 2": "The vnode has recorded the segment's end. Its last record has the offset 1.",
     "view": "A node's copy of a topic. It is often a little old.",
     "ring": "The vnodes that a node knows of. They divide the topics among them.",
     "tick": "A node's timer fires. The node repeats what has not been answered.",
@@ -42,27 +47,45 @@ WORDS = {
 }
 """The words of the picture and of the steps, with their meanings, for the explorer's help."""
 
+CLIENTS = "the clients"
+"""The one place in the picture that all clients share. No node can have this name."""
+
 Facts = Iterator[tuple[str, str]]
 
 
 def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
-    """Return the picture: a card for each node, and one with these requests of the clients."""
+    """Return the picture: those who ask, and those who list and store the segments."""
     network, layout = player.network, player.network.layout
+    columns = list(columns_of(player.truth))
 
-    def card(name: str) -> Box:
+    def draw(name: str) -> Box:
         node = network.nodes[name]
-        title, state = f"{type(node).__name__} {name}", "stopped" * (name in network.stopped)
-        return Box("card", title, state, [Box("fact", *each) for each in _facts(node)])
+        boxes = [*(Box("fact", *each) for each in _facts(node)), *_segments(node, columns)]
+        state = "stopped" if name in network.stopped else ""
+        return Box("node", name, type(node).__name__.lower(), boxes, style=state, note=state)
 
-    rows = (
-        sorted(layout.settings.tokens),
-        (*layout.frontends, *layout.coordinators),
-        layout.brokers,
-    )
-    picture = [Box("cards", boxes=[card(name) for name in row]) for row in rows]
-    if calls := [Box("fact", *each) for each in _calls(player, requests)]:
-        picture.append(Box("cards", boxes=[Box("card", "Clients", boxes=calls)]))
-    return picture
+    clients = Box("node", CLIENTS, boxes=[Box("fact", *each) for each in _calls(player, requests)])
+    callers = [clients, *map(draw, (*layout.frontends, *layout.coordinators))]
+    ruler = Box("ruler", "offsets", boxes=[column.ruler() for column in columns])
+    keepers = [*map(draw, sorted(layout.settings.tokens)), ruler, *map(draw, layout.brokers)]
+    return [Box("callers", boxes=callers), Box("keepers", boxes=keepers)]
+
+
+def _segments(node: Node, columns: list[Column]) -> Iterator[Box]:
+    """Yield what a store has of each segment, or what a vnode lists of it."""
+    for column in columns:
+        if isinstance(node, Store):
+            yield column.copy_at(node)
+        elif isinstance(node, Vnode):
+            entry = node.entries.get(column.segment.id.range_id.topic)
+            segment = None if entry is None else entry.topic.segment(column.segment.id)
+            if segment is None:
+                yield Box("gap", column.name)
+            else:
+                text = wording.segment_text(segment).removeprefix(column.name).strip()
+                style = "active" if segment.seal is None else "sealed"
+                lost = " ".join(map(disk_name, column.lost))
+                yield Box("listed", column.name, text, style=style, note=lost and f"lost: {lost}")
 
 
 def node_values(player: Player) -> dict[str, str]:
@@ -88,7 +111,8 @@ def _facts(node: Node) -> Facts:
 
 
 def _of_vnode(vnode: Vnode) -> Facts:
-    yield "ring", " ".join(sorted(vnode.ring)) or "it has not joined"
+    if vnode.ring != {vnode.name}:
+        yield "ring", " ".join(sorted(vnode.ring)) or "not joined"
     yield from (("hands over to", name) for name in sorted(vnode.handovers))
     for name in sorted(vnode.entries):
         topic, positions = vnode.entries[name].topic, vnode.entries[name].positions
@@ -101,32 +125,14 @@ def _of_vnode(vnode: Vnode) -> Facts:
                 range_name(range_id),
                 ("active" if topic.is_active(range_id) else "retired") + expired,
             )
-            for segment in log.segments:
-                title, _, rest = wording.segment_text(segment).partition(" ")
-                yield title, f"from {segment.start}, {rest}"
         for group, range_id in sorted(positions):
             cursor = wording.cursor_text(positions[group, range_id])
             yield f"{group} in {range_name(range_id)}", cursor
 
 
 def _of_store(store: Store) -> Facts:
-    if store.disk.id:
-        yield "disk", disk_name(store.disk)
-    for segment_id in sorted(store.copies):
-        copy, lead = store.copies[segment_id], store.leads.get(segment_id)
-        parts = [copy.status.value, _records(copy.span)]
-        if lead is not None:
-            parts += [f"{disk_name(it)} holds below {lead.held[it]}" for it in sorted(lead.held)]
-            parts += [f"{request_name(it.answer.request)} waits" for it in lead.waiters]
-        yield segment_name(segment_id), ", ".join(parts)
-
-
-def _records(span: Span) -> str:
-    """Name each record by its offset and its request."""
-    cells = [f"[{at}: {request_name(it)}]" for at, it in enumerate(span.requests, span.start)]
-    if len(cells) > MOST_RECORDS:
-        cells[:-MOST_RECORDS] = [counted(len(cells) - MOST_RECORDS, "earlier record")]
-    return " ".join(cells) or "empty"
+    is_first = store.disk in store.settings.first_disks
+    yield "disk", disk_name(store.disk) + ("" if is_first else " (new)")
 
 
 def _of_frontend(frontend: Frontend) -> Facts:
@@ -134,10 +140,10 @@ def _of_frontend(frontend: Frontend) -> Facts:
         yield "ring", " ".join(sorted(frontend.joined))
     if frontend.suspects:
         yield "suspects", " ".join(sorted(frontend.suspects))
-    for name in sorted(frontend.views):
-        yield f"view of {name}", wording.topic_text(frontend.views[name])
     for request in sorted(frontend.jobs):
         yield request_name(request), _job(frontend.jobs[request])
+    for name in sorted(frontend.views):
+        yield f"view of {name}", wording.topic_text(frontend.views[name])
 
 
 def _job(job: Job) -> str:
@@ -157,14 +163,17 @@ def _fences(closing: Closing) -> str:
 
 
 def _of_coordinator(coordinator: Coordinator) -> Facts:
+    for segment_id in sorted(coordinator.closings):
+        yield f"closes {segment_name(segment_id)}", _fences(coordinator.closings[segment_id])
     if coordinator.joined:
         yield "ring", " ".join(sorted(coordinator.joined))
     for name in sorted(coordinator.views):
         yield f"view of {name}", wording.topic_text(coordinator.views[name])
     if coordinator.inventories:
-        yield "inventories", " ".join(sorted(coordinator.inventories))
-    for segment_id in sorted(coordinator.closings):
-        yield f"closes {segment_name(segment_id)}", _fences(coordinator.closings[segment_id])
+        yield (
+            "inventories",
+            " ".join(sorted(disk_name(it.disk) for it in coordinator.inventories.values())),
+        )
 
 
 def _calls(player: Player, requests: Collection[RequestId]) -> Facts:

@@ -1,18 +1,23 @@
 """Builds the explorer's screens for a run of the target protocol."""
 
+from bisect import bisect_left
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.actions import Deliver
+from malachi_model.checker.model.network.codecs import message_id_text
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.lessons import target_lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, version
 from malachi_model.checker.tools.explorer.open_run import version_warning
 from malachi_model.checker.tools.explorer.picture import Box, mark_changes
 from malachi_model.checker.tools.explorer.screen_types import (
+    Film,
     Panel,
     Screen,
     ScreenRequest,
@@ -20,11 +25,21 @@ from malachi_model.checker.tools.explorer.screen_types import (
     clause_violation,
 )
 from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, MenuEntry
+from malachi_model.checker.tools.explorer.target_film import ROUTINE, film_of
+from malachi_model.checker.tools.explorer.target_lessons import guide_of, open_lesson
 from malachi_model.checker.tools.explorer.target_picture import WORDS, draw_network, node_values
+from malachi_model.checker.tools.explorer.target_routine import is_routine, next_by_itself
 from malachi_model.checker.tools.explorer.target_verdicts import invariant_lines, verdict_of
-from malachi_model.checker.tools.explorer.target_walk import TargetWalk, open_target
+from malachi_model.checker.tools.explorer.target_walk import (
+    SETTLE,
+    TargetWalk,
+    open_target,
+    token_of,
+)
 from malachi_model.spec.premises import in_words
 
+MOST_HIDDEN = 300
+"""Going on passes at most so many routine actions, in case the polling never comes to rest."""
 MOST_DRAWN = 400
 """A diagram shows at most so many of the last steps. A phase of service has hundreds."""
 
@@ -36,54 +51,116 @@ def screen_of_target(link: Link, request: ScreenRequest) -> Screen:
             "the explorer does not search the target protocol:"
             " `malachi-model check --protocol target` does"
         )
-    whole, at = _open(link)
-    at = max(0, min(at if request.at is None else request.at, len(whole.steps)))
-    left = None
+    opened, frame = _open(link, request)
+    whole, is_at_rest = opened, False
     if request.take:
-        taken = whole.again(at)
+        taken = whole.again(bisect_left(whole.frames, frame))
         for token in request.take:
             taken.take(token)
-        at = len(taken.steps)
-        if taken.tokens != whole.tokens[:at]:
-            if whole.tokens != taken.tokens[: len(whole.tokens)]:
-                end = f"{counted(len(whole.steps), 'step')}, to: {whole.labels[-1]}"
-                left = str(_link_of(link, whole, len(whole.steps))), end
-            whole = taken
+        whole, frame = whole if _begins_with(whole, taken) else taken, taken.frames[-1]
+    whole = _back_in_lesson(whole, frame)
+    if request.go_on:
+        whole, frame, is_at_rest = _go_on(whole, frame, request)
+    left = None
+    if not _begins_with(whole, opened):
+        end = f"{counted(len(opened.steps), 'step')}, to: {opened.labels[-1]}"
+        left = str(_link_of(link, opened, opened.frames[-1])), end
     beside = link.beside if request.beside is None else request.beside
     if request.swap and beside:
+        at = bisect_left(whole.frames, frame)
         whole, beside = whole.again(len(whole.steps), beside), whole.rule
-        at = min(at, len(whole.steps))
-    now = whole.again(at)
+        frame = whole.frames[min(at, len(whole.steps))]
+    now = whole if frame == whole.frames[-1] else whole.until(frame)
+    film = replace(film_of(whole, now), stops=_stops(whole), is_at_rest=is_at_rest)
+    screen = _screen(replace(link, beside=beside), whole, now, film)
     return replace(
-        _screen(replace(link, beside=beside), whole, now),
+        screen,
         left=left,
-        saved=now.as_case() if request.save else "",
+        saved=whole.again(screen.at).as_case() if request.save else "",
         diagram=_diagram(now) if request.draw else "",
     )
 
 
-def _open(link: Link) -> tuple[TargetWalk, int]:
-    """Return the whole run of a link, and the step to show: by default the last."""
-    subject = open_target(link.open, link.case)
+def _open(link: Link, request: ScreenRequest) -> tuple[TargetWalk, int]:
+    """Return the whole run of a link, and the frame to show."""
+    is_lesson = link.open in target_lessons()
+    subject = open_lesson(link.open) if is_lesson else open_target(link.open, link.case)
     walk = TargetWalk(subject, link.rule or subject.rule)
     if link.steps is None:
         walk.take_stored_run()
     for token in link.steps or ():
         walk.take(token)
-    return walk, len(walk.steps) if link.at is None else link.at
+    for place in (request, link):
+        if place.frame is not None:
+            return walk, max(0, min(place.frame, walk.frames[-1]))
+        if place.at is not None:
+            return walk, walk.frames[max(0, min(place.at, len(walk.steps)))]
+    stops = _stops(walk)
+    return walk, stops[0] if stops and link.steps is None else walk.frames[-1]
 
 
-def _link_of(given: Link, whole: TargetWalk, at: int) -> Link:
-    rule = "" if whole.rule == whole.subject.rule == SPECIFIED else whole.rule
-    return replace(given, rule=rule, version=version(), at=at, steps=tuple(whole.tokens))
+def _begins_with(walk: TargetWalk, other: TargetWalk) -> bool:
+    return walk.steps[: len(other.steps)] == other.steps
 
 
-def _screen(link: Link, whole: TargetWalk, now: TargetWalk) -> Screen:
-    at, warning = len(now.steps), version_warning(link)
+def _stops(walk: TargetWalk) -> tuple[int, ...]:
+    """Return the frames at which a lesson waits, as far as the run follows that lesson."""
+    if walk.rule != walk.subject.rule:
+        return ()
+    return tuple(walk.frames[stop] for stop in walk.subject.stops if stop <= walk.followed)
+
+
+def _back_in_lesson(whole: TargetWalk, frame: int) -> TargetWalk:
+    """Return the lesson's own run if the reader has come back to it, and else the given run."""
+    subject = whole.subject
+    if not subject.lesson or whole.rule != subject.rule:
+        return whole
+    if whole.followed == len(subject.recorded) or frame > whole.frames[whole.followed]:
+        return whole
+    lesson = TargetWalk(subject, subject.rule)
+    lesson.take_stored_run()
+    return lesson
+
+
+def _go_on(whole: TargetWalk, frame: int, request: ScreenRequest) -> tuple[TargetWalk, int, bool]:
+    """Return the run with its next frame to show, and whether the cluster has come to rest."""
+    for _ in range(MOST_HIDDEN):
+        if frame < whole.frames[-1] and frame in whole.frames:
+            step = whole.steps[whole.frames.index(frame)]
+            if isinstance(step, Deliver) and message_id_text(step.id) in request.held:
+                whole = whole.until(frame)
+        player = whole.player
+        if frame == whole.frames[-1]:
+            held = [it for it in player.network.in_flight if message_id_text(it) in request.held]
+            action = None if player.breaches else next_by_itself(player, held)
+            if action is None:
+                return whole, frame, not player.breaches
+            whole.play(token_of(action), action)
+        is_shown = request.shows_routine or not is_routine(player.network, player.played[frame])
+        frame += 1
+        has_verdict = frame == whole.frames[-1] and whole.was_service_due is not None
+        if is_shown or has_verdict or frame in _stops(whole):
+            break
+    return whole, frame, False
+
+
+def _link_of(given: Link, whole: TargetWalk, frame: int) -> Link:
+    return replace(
+        given,
+        rule="" if whole.rule == whole.subject.rule == SPECIFIED else whole.rule,
+        version=version(),
+        at=bisect_left(whole.frames, frame),
+        frame=None if frame in whole.frames else frame,
+        steps=tuple(whole.tokens),
+    )
+
+
+def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Screen:
+    at, warning = bisect_left(whole.frames, film.frame), version_warning(link)
     rules = [MenuEntry("Rules", SPECIFIED, "As specified")]
     rules += [MenuEntry("Defects", it.name, f"{it.name}: {it.change}") for it in TARGET_DEFECTS]
     return Screen(
-        link=str(_link_of(link, whole, at)),
+        link=str(_link_of(link, whole, film.frame)),
         title=whole.subject.title,
         about=whole.subject.about,
         scope=TARGET,
@@ -93,41 +170,57 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk) -> Screen:
         breaking=[len(whole.steps)] * bool(whole.player.breaches),
         noted=[],
         flags={},
-        sides=_panels(now, link.beside),
+        sides=_compared(now, link.beside) if link.beside else [_with_changes(now)],
         choices=now.choices(),
         ahead="".join(whole.tokens[at : at + 1]),
         beside=link.beside,
         switches=[each for each in rules if each.name != whole.rule],
-        guide=None,
-        messages=_messages(now),
+        guide=guide_of(now),
+        messages=_messages(now, film),
         words=WORDS,
+        film=film,
     )
 
 
-def _messages(walk: TargetWalk) -> list[str]:
-    """Return the messages that the last step sent, or their number if it ended the faults."""
-    if walk.phase is not None:
-        return [f"sent: {counted(walk.phase.messages, 'message')} in all, not listed here"]
-    sent = walk.player.played[-1].sent if walk.steps else ()
-    return [f"sent: {wording.envelope_text(it.sender, it.to, said)}" for it, said in sent]
+def _messages(walk: TargetWalk, film: Film) -> list[str]:
+    """Return what the last action sent; after the end of the faults, all that was no routine."""
+    if walk.was_service_due is not None:
+        phase = film.frames[walk.frames[-2] + 1 : film.frame + 1]
+        return [each.label for each in phase if each.kind != ROUTINE]
+    lines = [film.frames[film.frame].label] if walk.is_midway else []
+    for sent, message in walk.player.played[-1].sent if film.frame else ():
+        lines.append(f"sent: {wording.envelope_text(sent.sender, sent.to, message)}")
+    return lines
 
 
-def _panels(now: TargetWalk, beside: str) -> list[Panel]:
-    """Return one panel with the last step's changes, or two with their differences."""
-    at = len(now.steps)
-    other = now.again(at, beside) if beside else now.again(max(at - 1, 0))
-    # Both pictures have the same requests, or an old one would be marked as gone.
-    requests = now.recent_requests() | (other.recent_requests() if beside else set())
-    own, others = draw_network(now.player, requests), draw_network(other.player, requests)
-    mark_changes(own, draw_network(other.player, requests))
-    if not beside:
-        return [_panel(now, own, [])]
-    mark_changes(others, draw_network(now.player, requests))
+def _with_changes(now: TargetWalk) -> Panel:
+    """Return a panel that marks what the last action has changed."""
+    before = now.until(max(len(now.player.played) - 1, 0))
+    requests = now.recent_requests()
+    picture = draw_network(now.player, requests)
+    mark_changes(picture, draw_network(before.player, requests))
+    return _panel(now, picture, [])
+
+
+def _compared(now: TargetWalk, beside: str) -> list[Panel]:
+    """Return two panels, which mark how the run differs under other rules."""
+    other = now.until(len(now.player.played), beside)
+    is_behind = len(other.steps) < len(now.steps) or (
+        now.is_midway and len(other.player.played) < len(now.player.played)
+    )
     notes = []
-    if len(other.steps) < at:
+    if is_behind:
         notes.append(f"Under these rules, step {len(other.steps) + 1} cannot happen.")
+        if other.player.network.in_flight and not other.player.breaches:
+            other.take(SETTLE)
+            notes[0] += " The messages in flight have arrived instead."
     elif other.player.network.nodes == now.player.network.nodes:
         notes.append("So far the nodes have the same state under these rules.")
+    # Both pictures have the same requests, or an old one would be marked as gone.
+    requests = now.recent_requests() | other.recent_requests()
+    own, others = draw_network(now.player, requests), draw_network(other.player, requests)
+    mark_changes(own, draw_network(other.player, requests))
+    mark_changes(others, draw_network(now.player, requests))
     return [_panel(now, own, []), _panel(other, others, notes)]
 
 

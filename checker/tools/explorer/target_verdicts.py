@@ -43,9 +43,9 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     if losses := tuple(excess_losses(player.truth)):
         headline = "More disks or copies were lost than the protocol survives"
         return Verdict(headline, (*losses, NO_PROMISES), is_excused=True)
-    if walk.phase is None:
+    if walk.was_service_due is None:
         return Verdict("No invariant is broken")
-    if walk.phase.was_service_due:
+    if walk.was_service_due:
         return Verdict(
             "The cluster serves and heals, and no invariant is broken",
             ("Every valid request succeeded. Healing did all that the running brokers allow.",),

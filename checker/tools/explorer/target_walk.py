@@ -3,6 +3,7 @@
 Each request plays the link's steps again from the start, which takes milliseconds.
 """
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -35,6 +36,7 @@ from malachi_model.checker.tools.explorer.subjects import (
     refuse_long_run,
     require_scope,
 )
+from malachi_model.checker.tools.explorer.target_routine import ticks
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId
@@ -66,6 +68,9 @@ class TargetSubject:
     layout: Layout
     rule: str = SPECIFIED
     recorded: tuple[Step, ...] = ()
+    lesson: str = ""
+    stops: tuple[int, ...] = ()
+    """The numbers of steps at which the lesson's tasks begin, and at which the last one ends."""
 
 
 @lru_cache(maxsize=16)
@@ -117,14 +122,6 @@ class Offer(NamedTuple):
     step: Step
 
 
-class Phase(NamedTuple):
-    """What happened in a step that ends the faults."""
-
-    was_service_due: bool
-    messages: int
-    """How many messages were sent."""
-
-
 class TargetWalk:
     """Takes the steps of one run, under one set of roles."""
 
@@ -136,8 +133,31 @@ class TargetWalk:
         self.tokens: list[str] = []
         self.steps: list[Step] = []
         self.labels = ["The start"]
-        self.phase: Phase | None = None
-        """The result of the last step, if that ended the faults."""
+        self.frames = [0]
+        """How many actions had happened at the start, and after each step."""
+        self.followed = 0
+        """How many of the first steps are those of the stored run."""
+        self.was_service_due: bool | None = None
+        """None unless the last step ended the faults."""
+
+    @property
+    def is_midway(self) -> bool:
+        """Whether only a part of a step that ends the faults has been played."""
+        return len(self.player.played) > self.frames[-1]
+
+    def until(self, frame: int, rule: str | None = None) -> "TargetWalk":
+        """Return the first actions of this run, as far as they can happen under the rule."""
+        steps = bisect_right(self.frames, frame) - 1
+        walk = self.again(steps, rule)
+        if len(walk.steps) < steps or walk.player.breaches:
+            return walk
+        with playing(walk.player, self.subject.title):
+            for played in self.player.played[self.frames[steps] : frame]:
+                if not walk.player.network.is_possible(played.action):
+                    break
+                walk.was_service_due = None
+                walk.player.do(played.action)
+        return walk
 
     def again(self, steps: int, rule: str | None = None) -> "TargetWalk":
         """Return the first steps of this run, as far as they can happen under the rule."""
@@ -154,21 +174,18 @@ class TargetWalk:
         label = self.label_of(step)
         if (reason := target_cases.why_impossible(self.player, step)) is not None:
             raise StepError(len(self.steps) + 1, reason)
-        if isinstance(step, Serve):
-            self.phase = self._end_faults(step)
-        else:
-            self.phase = None
-            with playing(self.player, self.subject.title):
+        if step == self._recorded_step():
+            self.followed += 1
+        self.was_service_due = None
+        with playing(self.player, self.subject.title):
+            if isinstance(step, Serve):
+                self.was_service_due = Service(self.player, step).play()
+            else:
                 self.player.do(step)
         self.tokens.append(token)
         self.steps.append(step)
         self.labels.append(label)
-
-    def _end_faults(self, plan: Serve) -> Phase:
-        service, begun = Service(self.player, plan), len(self.player.played)
-        with playing(self.player, self.subject.title):
-            service.play()
-        return Phase(service.is_due, sum(len(each.sent) for each in self.player.played[begun:]))
+        self.frames.append(len(self.player.played))
 
     def recent_requests(self) -> set[RequestId]:
         """Return the last requests of all, and the last that were steps of their own.
@@ -185,16 +202,18 @@ class TargetWalk:
                 oldest = actions.Deliver(next(iter(self.player.network.in_flight)))
                 self.play(token_of(oldest), oldest)
             return
-        step = self._recorded_step() if token == RECORDED else None
-        step = step or next((it.step for it in self._offers() if token_of(it.step) == token), None)
+        step = self._recorded_step()
+        if step is None or token not in {RECORDED, token_of(step)}:
+            step = next((it.step for it in self.offers() if token_of(it.step) == token), None)
         if step is None:
             raise ExplorerError(f"step {len(self.steps) + 1} of this link cannot happen")
         self.play(token, step)
 
     def take_stored_run(self) -> None:
         """Take the steps of the stored run, up to its first breach."""
-        while self._recorded_step() is not None:
-            self.take(RECORDED)
+        while (step := self._recorded_step()) is not None:
+            # The link of a lesson names each step, so it outlives a new text of that lesson.
+            self.play(token_of(step) if self.subject.lesson else RECORDED, step)
 
     def label_of(self, step: Step) -> str:
         """Return a step that is about to happen in one line."""
@@ -204,13 +223,15 @@ class TargetWalk:
 
     def choices(self) -> list[Choice]:
         """Return what can happen next. After a breach, that is nothing."""
+        if self.player.breaches or self.is_midway:
+            return []
         found = []
         stored = self._recorded_step()
         if stored is not None and target_cases.why_impossible(self.player, stored) is None:
             found.append(Choice(RECORDED, self.label_of(stored), "The stored run"))
-        if self.player.network.in_flight and not self.player.breaches:
+        if self.player.network.in_flight:
             found.append(Choice(SETTLE, "all messages arrive, until none is left", MESSAGES))
-        offers = self._offers()
+        offers = self.offers()
         return found + [
             Choice(token_of(step), self.label_of(step), group) for group, step in offers
         ]
@@ -225,13 +246,14 @@ class TargetWalk:
 
     def _recorded_step(self) -> Step | None:
         """Return the next step of the stored run, unless the user has left that."""
-        is_followed = set(self.tokens) <= {RECORDED} and not self.player.breaches
+        is_followed = self.followed == len(self.steps) and not self.player.breaches
         left = self.subject.recorded[len(self.tokens) :]
         return left[0] if is_followed and left else None
 
-    def _offers(self) -> Iterator[Offer]:
+    def offers(self) -> Iterator[Offer]:
+        """Yield the steps that a user can choose."""
         player = self.player
-        if player.breaches:
+        if player.breaches or self.is_midway:
             return
         yield from (Offer(MESSAGES, actions.Deliver(each)) for each in player.network.in_flight)
         request = _next_request(player)
@@ -299,28 +321,25 @@ def _reads(player: Player, range_id: RangeId) -> Iterator[messages.Operation]:
 
 
 def _timers(player: Player) -> Iterator[Step]:
-    network, layout = player.network, player.network.layout
-    dead = frozenset(each for each in layout.brokers if each in network.stopped)
-    for node in (*layout.frontends, *layout.coordinators, *sorted(player.truth.joined)):
-        if node not in network.stopped:
-            yield actions.Fire(node, dead)
+    network = player.network
+    yield from ticks(player)
     yield actions.Elapse(100)
-    yield from map(actions.Restart, sorted(network.stopped))
+    yield from filter(network.is_possible, map(actions.Restart, sorted(network.stopped)))
     yield Serve(0, tuple(_topics(player)))
 
 
 def _faults(player: Player) -> Iterator[Step]:
-    """Yield the faults of messages and nodes. Only a broker that a segment lists is a victim."""
+    """Yield the faults of messages and nodes."""
     network, layout = player.network, player.network.layout
     for message_id in network.in_flight:
         delivery = actions.Deliver(message_id)
         yield from (actions.Drop(message_id), replace(delivery, is_repeated=True))
-    listed = sorted({disk.broker for it in player.truth.listed() for disk in it.replicas})
-    for node in (*layout.frontends, *layout.coordinators, *listed):
+    for node in network.nodes:
         if node not in network.stopped:
             yield actions.Stop(node)
-    for broker in listed:
-        yield actions.LoseDisk(broker)
+    for broker in layout.brokers:
+        if network.is_possible(actions.LoseDisk(broker)):
+            yield actions.LoseDisk(broker)
         if broker not in network.stopped:
             for segment_id in sorted(network.store_of(broker).copies):
                 yield actions.DamageCopy(broker, segment_id)

@@ -14,7 +14,13 @@ from malachi_model.checker.tools.explorer import screens
 from malachi_model.checker.tools.explorer.links import ExplorerError
 from malachi_model.checker.tools.explorer.open_run import SECONDS
 from malachi_model.checker.tools.explorer.picture import Box
-from malachi_model.checker.tools.explorer.screen_types import Guide, Panel, Screen, ScreenRequest
+from malachi_model.checker.tools.explorer.screen_types import (
+    Film,
+    Guide,
+    Panel,
+    Screen,
+    ScreenRequest,
+)
 from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
@@ -39,18 +45,27 @@ a N       answer the question of a lesson
 {MARKS}
 [0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
 and the edge is where the control plane says that the segment ends."""
+GO_ON = "n         go on: to the next task, or to the next action that is no routine polling"
 RECENT = 3
 """The number of recent steps that are listed above the picture."""
 WIDE = 120
 """Two pictures are printed side by side if the terminal has at least this many columns."""
 IN_A_ROW = {"range", "copy", "machines", "left"}
-FORMS = {"record": "[{}]", "listed": "[{}]", "latch": "|{}|", "edge": "|{}|", "cursor": "<{}>"}
+FORMS = {
+    "record": "[{}]",
+    "listed": "[{}]",
+    "latch": "|{}|",
+    "edge": "|{}|",
+    "cursor": "<{}>",
+    "acked": "|{}|",
+}
 
 
 def box_text(box: Box) -> str:
     """Return the text of one element of the picture, without the elements nested in it."""
     between = ": " if box.kind in {"fact", "record", "plane", "frontend", "brokers"} else " "
-    said = FORMS.get(box.kind, "{}").format(between.join(filter(None, (box.title, box.text))))
+    words = between.join(filter(None, (box.title, box.text)))
+    said = words and FORMS.get(box.kind, "{}").format(words)
     arrow = ("<-- " if box.style == "up" else "--> ") * (box.kind == "message")
     return said and f"{arrow}{said}{'*' * box.is_changed}{f' ({box.note})' * bool(box.note)}"
 
@@ -59,6 +74,8 @@ def box_lines(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
     """Yield the lines of text that render a tree of boxes."""
     for box in boxes:
         said = box_text(box)
+        if box.kind == "gap":
+            continue
         if box.kind == "lane":
             reads, front, messages = box.boxes
             yield from box_lines([front], indent)
@@ -68,7 +85,11 @@ def box_lines(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
             yield f"{indent}view: {next(box_lines(box.boxes))}{note}"
         elif box.kind in IN_A_ROW:
             between = ", " if box.kind in {"machines", "left"} else " "
-            yield indent + f"{said}: " * bool(said) + between.join(map(box_text, box.boxes))
+            yield (
+                indent
+                + f"{said}: " * bool(said)
+                + between.join(filter(None, map(box_text, box.boxes)))
+            )
         else:
             yield from [indent + said] * bool(said)
             yield from box_lines(box.boxes, indent + "  " * bool(said))
@@ -106,6 +127,8 @@ def screen_lines(screen: Screen, width: int) -> Iterator[str]:
     yield " ".join(screen.notices)
     yield from step_lines(screen)[: screen.at + 1][-RECENT:]
     yield from (f"    {line}" for line in screen.messages)
+    if screen.film is not None:
+        yield from reason_lines(screen.film)
     if len(screen.sides) > 1 and width >= WIDE:
         half = width // 2 - 2
         columns = (wrap_lines(panel_lines(side), half) for side in screen.sides)
@@ -124,8 +147,20 @@ def screen_lines(screen: Screen, width: int) -> Iterator[str]:
         yield from (f"{number:>3}  {choice.label}" for number, choice in some)
     if screen.guide is not None:
         yield from guide_lines(screen.guide)
+        if screen.film is not None and screen.guide.progress:
+            yield "Type `n` to do that, and to go on to the next task."
     elif screen.ahead:
         yield f"f goes on to step {screen.at + 1} of {len(screen.labels) - 1}."
+
+
+def reason_lines(film: Film) -> Iterator[str]:
+    """Yield why the last node of the target acted as it did."""
+    for reason in film.reasons:
+        cited = ", ".join(clause.id for clause in reason.clauses) or reason.place
+        said = " ".join(filter(None, (reason.sentence, *reason.guards)))
+        yield f"    {'defect' if reason.is_defect else 'why'} ({cited}): {said}"
+    if film.is_at_rest:
+        yield "The cluster is at rest."
 
 
 def guide_lines(guide: Guide) -> Iterator[str]:
@@ -147,7 +182,12 @@ def help_lines(screen: Screen) -> list[str]:
     """Return the commands that work on a screen, and the words of its picture."""
     if not screen.words:
         return [HELP]
-    return [COMMANDS, MARKS, *(f"{word}: {meaning}" for word, meaning in screen.words.items())]
+    return [
+        COMMANDS,
+        GO_ON,
+        MARKS,
+        *(f"{word}: {meaning}" for word, meaning in screen.words.items()),
+    ]
 
 
 def menu_lines(entries: Iterable[MenuEntry]) -> Iterator[str]:
@@ -202,7 +242,7 @@ class Terminal:
         self.branches.update([self.screen.left] if self.screen.left else [])
         return screen_lines(self.screen, get_terminal_size().columns)
 
-    def execute(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911 - a case a key
+    def execute(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911, PLR0912 - a case a key
         """Execute one typed command and return the lines to print."""
         screen, here, found = self.screen, ScreenRequest(self.screen.link), self.screen.searched
         match key:
@@ -214,6 +254,9 @@ class Terminal:
                 return self.perform(replace(here, at=at))
             case "f" | "" if screen.ahead:
                 return self.perform(replace(here, take=(screen.ahead,)))
+            case "n" if film := screen.film:
+                stop = next((each for each in film.stops if each > film.frame), None)
+                return self.perform(replace(here, frame=stop, go_on=stop is None))
             case "y" if found and found.way:
                 return self.perform(replace(here, take=found.way))
             case "c" | "y":

@@ -17,7 +17,7 @@ from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
 from malachi_model.checker.report.hole_overview import bug_count_sentence, facts_of
 from malachi_model.checker.report.spec_lookup import find
-from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.explorer.lessons import Lesson, lessons, target_lessons
 from malachi_model.checker.tools.site import table_rows
 from malachi_model.checker.tools.site.elements import (
     Inline,
@@ -158,10 +158,6 @@ def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
 
 def explorer_page() -> nodes.section:
     """Return the page that leads to the explorer and its lessons."""
-    listed = (
-        nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
-        for name, each in lessons().items()
-    )
     purpose = " to walk through any scope, defect or finding, or to load a case or an event log."
     to_open = paragraph(link("Open the explorer", EXPLORER), purpose)
     own = section("Explore by yourself", to_open)
@@ -169,9 +165,18 @@ def explorer_page() -> nodes.section:
     of_lessons = section(
         "Lessons",
         paragraph("Each lesson asks a question, which you answer in a small cluster."),
-        nodes.enumerated_list("", *listed, enumtype="arabic"),
+        _lesson_list("The target protocol", target_lessons()),
+        _lesson_list("Malachi as it is documented", lessons()),
     )
     return section("Lessons and explorer", intro, of_lessons, own)
+
+
+def _lesson_list(title: str, named: Mapping[str, Lesson]) -> nodes.section:
+    listed = (
+        nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
+        for name, each in named.items()
+    )
+    return section(title, nodes.enumerated_list("", *listed, enumtype="arabic"))
 
 
 def graph_picture(drawing: GraphDrawing) -> nodes.paragraph:

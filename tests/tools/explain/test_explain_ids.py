@@ -35,7 +35,7 @@ from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.explorer.lessons import all_lessons
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import CHAPTERS, clauses
 from malachi_model.spec.freedoms import FREEDOMS
@@ -70,7 +70,7 @@ IDS = {
     "assumption": with_titles(ASSUMPTIONS),
     "scope": [*names(SCOPES), *(each.scope for each in (*FINDINGS, *DEFECTS, *ASSUMPTIONS))],
     "chapter": CHAPTERS,
-    "lesson": lessons(),
+    "lesson": all_lessons(),
     "conformance scenario": [*shipped_names(), "walk-mixed-7", "local-race-3", "local-read-3-1"],
     "conformance profile": [*PROFILES, "defensive"],
     "conformance level": LEVELS,

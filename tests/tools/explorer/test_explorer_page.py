@@ -6,10 +6,8 @@ import shutil
 from base64 import b64encode
 from http.client import HTTPConnection
 from pathlib import Path
-from threading import Thread
 
 import pytest
-from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.commands.tools.explore import link_to
@@ -19,35 +17,9 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer import bundle
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.screens import answer, link_with_file
-from malachi_model.checker.tools.explorer.server import ExplorerServer
 from tests.tools.explorer.test_explorer_logs import night, text_of
 
 INCIDENT = Path(__file__).parents[2] / "data" / "incidents" / "range-starts-again.toml"
-
-
-@pytest.fixture(scope="module")
-def server():
-    with ExplorerServer() as running:
-        Thread(target=running.serve_forever, daemon=True).start()
-        yield running
-        running.shutdown()
-
-
-@pytest.fixture
-def page():
-    """A page that must not write on its console, nor ask another host for anything."""
-    chromium, faults = shutil.which("chromium"), []
-    if chromium is None:
-        pytest.skip("needs Chromium: apt install chromium")
-    with sync_playwright() as driver:
-        opened, asked = driver.chromium.launch(executable_path=chromium).new_page(), []
-        opened.set_default_timeout(120_000)
-        opened.on("console", lambda message: faults.append(message.text))
-        opened.on("pageerror", lambda error: faults.append(error.message))
-        opened.on("request", lambda request: asked.append(request.url))
-        yield opened
-    assert faults == []
-    assert all(each.startswith(("http://127.0.0.1:", "file:", "data:")) for each in asked)
 
 
 def text(page, selector):
@@ -71,22 +43,6 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
     page.wait_for_selector("#walk.target")
     assert "p1.2" in text(page, "#help")
     assert [each for each in ("journal", "latch") if each in text(page, "#help")] == []
-
-
-@pytest.mark.slow
-def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, server):
-    page.goto(f"{server.address}#target")
-    for words in ("produce", "all messages arrive, until", "b3 loses its disk", "the faults end"):
-        page.click(f"#choices >> text={words}")
-        page.evaluate("queue")
-    assert "serves and heals" in text(page, ".verdict.good")
-    assert "None between servers" not in text(page, "#messages")
-
-    for words in ("b4 loses its disk", "b1 loses its disk"):
-        page.click(f"#choices >> text={words}")
-        page.evaluate("queue")
-    assert "than the protocol survives" in text(page, ".verdict")
-    assert page.locator(".verdict.good").count() == 0
 
 
 @pytest.mark.slow
@@ -203,6 +159,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     for asked in (
         {"link": "D02", "at": 1, "search": 60, "beside": "specified"},
         {"link": "lesson-5", "save": True},
+        {"link": "open=target-lesson-3&at=33", "go_on": True},
         {"link": "gap-before-empty"},
         {"link": "short-set", "at": 9},
         {"link": str(link_to(str(INCIDENT))), "at": 99},
@@ -210,6 +167,11 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     ):
         there = page.evaluate("(asked) => engine.ask(asked)", json.dumps(asked))
         assert json.loads(there)["screen"] == json.loads(answer(json.dumps(asked)))["screen"]
+
+    page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=25")
+    page.click(".flight.due")
+    page.click("#menu .ahead")
+    assert "The defect: A blank store" in text(page, "#reasons")
 
 
 @pytest.mark.parametrize(
@@ -269,18 +231,3 @@ def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     assert "<i>b</i> closes t.0.0 at 3" in text(page, "#now")
     assert link.log in page.url
     assert not page.is_visible("#save")
-
-
-@pytest.mark.slow
-def test_a_reader_steps_through_the_target_protocol(page, server):
-    page.goto(f"{server.address}#target")
-    page.click("#choices >> text=produce 1 record")
-    page.click("#choices >> text=all messages arrive, until")
-    page.click("#choices >> text=b3 loses its disk")
-
-    assert "stored at offset 0 of t/r0" in text(page, "#sides")
-    assert "b3#1" in text(page, ".fact.changed")
-    page.click("#draw")
-    page.wait_for_selector("#diagram img")
-    page.set_viewport_size({"width": 390, "height": 800})
-    assert page.evaluate("document.documentElement.scrollWidth") <= 390

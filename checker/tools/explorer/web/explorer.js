@@ -20,6 +20,7 @@ const HINTS = {
 };
 
 let shown = null; // the screen, unless the page shows the catalog or an error
+let addressTimer;
 let queue = Promise.resolve();
 const branches = new Map();
 
@@ -63,8 +64,9 @@ function ask(request, then = show) {
       const reply = JSON.parse(await engine.ask(JSON.stringify({ link: shown?.link, ...asked })));
       if (reply.error) throw new Error(reply.error);
       if (reply.catalog) showCatalog(reply);
-      else then(reply.screen);
+      else await then(reply.screen);
     } catch (error) {
+      pause();
       if (!shown) showPage("This cannot be opened", "", $("home").hidden ? "" : "home");
       fill($("found"));
       notify([error.message]);
@@ -73,14 +75,22 @@ function ask(request, then = show) {
   });
 }
 
-const go = (request) => ask(() => request);
+function go(request) {
+  pause();
+  ask(() => request);
+}
+
 const back = () => ask(() => shown?.at && { at: shown.at - 1 });
 const forward = () => ask(() => shown?.ahead && { take: [shown.ahead] });
 
 function openAddress() {
   const address = location.hash.slice(1);
+  pause();
   ask(() => {
     shown = null;
+    held.clear();
+    places.clear();
+    document.querySelector("dialog[open]")?.close();
     branches.clear();
     showPage("Opening…", "Loading the model can take a few seconds.", "");
     return { link: address };
@@ -102,8 +112,10 @@ function showCatalog({ catalog, questions }) {
   showPage("Walk through the protocol", "Choose what happens next in a small cluster of Malachi, and see " +
     "what each participant knows. Every step runs the functions that the model checker searches.", "home");
   notify([]);
-  fill($("lessons"), catalog.filter(([, name]) => questions[name]).map(([, name, words]) =>
-    make("li", link(words, `#${name}`), make("p", questions[name]))));
+  for (const [list, wanted] of [["lessons", "Lessons"], ["target-lessons", "Target lessons"]]) {
+    fill($(list), catalog.filter(([group]) => group === wanted).map(([, name, words]) =>
+      make("li", link(words, `#${name}`), make("p", questions[name]))));
+  }
   $("filter").oninput = () => {
     const wanted = $("filter").value.trim().toLowerCase();
     const found = catalog.filter((each) => GROUPS[each[0]] && each.join(" ").toLowerCase().includes(wanted));
@@ -116,15 +128,24 @@ function showCatalog({ catalog, questions }) {
   $("filter").oninput();
 }
 
-function show(screen) {
+// The frames of a film share one entry of the history. Browsers limit how often that may change.
+function updateAddress(link, isFrame) {
+  const before = location.hash;
+  clearTimeout(addressTimer);
+  if (isFrame) addressTimer = setTimeout(() => location.hash === before && history.replaceState(null, "", `#${link}`), 120);
+  else if (before.slice(1) !== link) history.pushState(null, "", `#${link}`);
+}
+
+// In the picture of the target, new messages take `milliseconds` to reach their places.
+function show(screen, milliseconds = 0) {
   const focused = document.activeElement, region = focused.closest("section")?.id;
   const isChosen = $("dock").contains(focused);
   const opened = [...$("sides").querySelectorAll("details")].map((each) => each.open);
   const isCompared = shown && !shown.beside && screen.beside;
+  updateAddress(screen.link, screen.film && shown?.film && !screen.left);
   shown = screen;
-  if (location.hash.slice(1) !== screen.link) history.pushState(null, "", `#${screen.link}`);
   if (screen.left) branches.set(...screen.left);
-  const isNamed = screen.guide || screen.title.endsWith(screen.scope);
+  const isNamed = screen.guide || screen.film || screen.title.endsWith(screen.scope);
   showPage(screen.title, [screen.about, !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
   notify(screen.notices);
   $("walk").classList.toggle("two", screen.sides.length > 1);
@@ -135,7 +156,7 @@ function show(screen) {
   $("forward").ariaDisabled = String(!screen.ahead);
   fill($("marked"), screen.beside ? "differs between the two" : "changed by the last step");
   fill($("own-words"), Object.entries(screen.words).map(([word, meaning]) => [make("dt", word), make("dd", meaning)]));
-  fill($("sides"), screen.sides.map(side));
+  fill($("sides"), screen.sides.map(screen.film ? allValues : side));
   $("sides").querySelectorAll("details").forEach((each, at) => { each.open = opened[at]; });
   fill($("guide"), screen.guide && guide(screen.guide));
   fill($("done"));
@@ -143,12 +164,19 @@ function show(screen) {
   fill($("messages"), (screen.messages.length ? screen.messages : ["None between servers."]).map((each) => make("li", each)));
   fill($("diagram"), screen.diagram && Object.assign(make("img"),
     { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram" }));
-  showChoices(screen);
+  showChoices(screen.film ? { ...screen, choices: [] } : screen);
+  if (screen.film) showFilm(milliseconds);
+  else for (const each of ["stage", "judged"]) fill($(each));
   showFound(screen.searched);
   const { verdict, violations } = screen.sides[0];
-  fill($("spoken"), [`${$("now").textContent}.`, `${verdict}.`, violations[0]?.sentence,
+  fill($("spoken"), [`${$(screen.film ? "happened" : "now").textContent}.`, `${verdict}.`, violations[0]?.sentence,
     screen.guide?.text.replaceAll("**", "")].join(" "));
   showSteps(screen); // last, as it measures the page
+  if (screen.film) {
+    if (document.activeElement === document.body) $(region === "guide" ? "guide" : "play").focus({ preventScroll: true });
+    if (isCompared || focused.closest("#steps")) scrollTo(0, 0);
+    return;
+  }
   if (!focused.isConnected || region === "past") {
     const near = { past: $("steps").querySelector("[aria-current]"), guide: $("guide") }[region];
     (near ?? $(screen.is_log ? "now" : "next-title")).focus({ preventScroll: true });
@@ -179,22 +207,31 @@ function box({ kind, title, text, boxes, style, note, is_changed, was }) {
     boxes.length && make("div inside", boxes.map(box)));
 }
 
-function side({ rules, picture, verdict, violations, notes, values, laws, is_excused }, index) {
+function side(panel, index) {
+  return make("div side", rulesHeading(panel, index), verdictOf(panel),
+    make("div picture", panel.picture.map(box)), allValues(panel));
+}
+
+function rulesHeading({ rules }, index) {
   const isPlain = !shown.beside && !/(^|&)rule=/.test(shown.link);
-  return make("div side",
-    make("div", !isPlain && make("h3 rules", rules), index && make("p actions",
-      button("Go on under these rules", () => go({ swap: true })), button("Close", () => go({ beside: "" })))),
-    make("div",
-      folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
-        [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
-        [make("p", "These are judged at each step:"), make("ul", laws.map((each) => make("li", each)))]),
-      violations.slice(0, 1).map(violation),
-      violations.length > 1 && make("details more", make("summary", "Also broken: ",
-        violations.slice(1).map((each) => `${each.sentence} `)), violations.slice(1).map(violation)),
-      notes.map((each) => make("p note", prose(each)))),
-    make("div picture", picture.map(box)),
-    folded("", shown.is_log ? "All fields of this event" : "All values of this state", () =>
-      make("dl", Object.entries(values).map(([name, value]) => [make("dt", name), make("dd", value)]))));
+  return make("div", !isPlain && make("h3 rules", rules), index && make("p actions",
+    button("Go on under these rules", () => go({ swap: true })), button("Close", () => go({ beside: "" }))));
+}
+
+function verdictOf({ verdict, violations, notes, laws, is_excused }) {
+  return make("div",
+    folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
+      [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
+      [make("p", "These are judged at each step:"), make("ul", laws.map((each) => make("li", each)))]),
+    violations.slice(0, 1).map(violation),
+    violations.length > 1 && make("details more", make("summary", "Also broken: ",
+      violations.slice(1).map((each) => `${each.sentence} `)), violations.slice(1).map(violation)),
+    notes.map((each) => make("p note", prose(each))));
+}
+
+function allValues({ values }) {
+  return folded("", shown.is_log ? "All fields of this event" : "All values of this state", () =>
+    make("dl", Object.entries(values).map(([name, value]) => [make("dt", name), make("dd", value)])));
 }
 
 function violation({ step, sentence, clause, rule, chapter, cost, verb, contradicts }) {
@@ -217,9 +254,10 @@ function guide({ question, text, progress, back, answers, beside, what_if, follo
     make("p", marked(text, "**", "b")),
     answers.length && [make("div answers", make("b", "Your answer:"), answers.map(answer)), why],
     make("p actions",
+      shown.film && progress && button("Do it for me", () => play()),
       back !== null && button("Back to the lesson", () => go({ at: back })),
       beside && !shown.beside && button(what_if, () => go({ beside })),
-      answers.length && (following ? link("Next lesson →", `#${following}`) : link("Explore by yourself →", "#"))),
+      answers.length && (following ? link("Next lesson →", `#${following}`) : link("Explore by yourself →", shown.film ? "#target" : "#"))),
   ];
 }
 
@@ -309,12 +347,15 @@ $("file").onchange = () => {
   else if (file) reader.readAsDataURL(file);
   $("file").value = "";
 };
-addEventListener("keydown", ({ key, target, altKey, ctrlKey, metaKey }) => {
-  if (altKey || ctrlKey || metaKey || target.closest?.("input, select")) return;
+addEventListener("keydown", (event) => {
+  const { key, target, altKey, ctrlKey, metaKey } = event;
+  if (altKey || ctrlKey || metaKey || target.closest?.("#home input, select, dialog")) return;
+  if (shown?.film) return filmKey(event);
   if (key === "ArrowLeft") back();
   if (key === "ArrowRight") forward();
   if (/^[1-9]$/.test(key)) ask(() => shown?.choices[key - 1] && { take: [shown.choices[key - 1][0]] });
 });
 addEventListener("hashchange", openAddress);
 if (engine.site) Object.assign($("site"), { href: `${engine.site}index.html`, hidden: false });
+connectFilm();
 openAddress();

@@ -1,0 +1,130 @@
+"""Draws the copies of a segment. All get the same cells, so that they are aligned by offset."""
+
+from collections.abc import Iterator
+from itertools import pairwise
+
+from malachi_model.checker.model.network.truth import Truth, disk_name, request_name, segment_name
+from malachi_model.checker.tools.explorer.picture import Box
+from malachi_model.reference.target.messages import Status
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Segment
+
+LOST = "disk lost"
+MOST_CELLS = 5
+"""In a longer segment, the records between two ends share a cell."""
+
+
+def columns_of(truth: Truth) -> Iterator["Column"]:
+    """Yield a column for each segment that is listed, or that a disk still has."""
+    for name in sorted(truth.listings):
+        for segment in sorted(truth.segments_ever(name), key=lambda each: each.id):
+            column = Column(truth, segment)
+            if column.is_listed or any(it.status is not Status.REMOVED for it in column.copies):
+                yield column
+
+
+class Column:
+    """One segment in the picture: its offsets, and what each store has of them."""
+
+    def __init__(self, truth: Truth, segment: Segment) -> None:
+        self.segment = segment
+        self.name = segment_name(segment.id)
+        self.is_listed = truth.topic(segment.id.range_id.topic).segment(segment.id) is not None
+        stores = truth.stores.values()
+        self.copies = [it.copies[segment.id] for it in stores if segment.id in it.copies]
+        self.lost = [it for it in segment.replicas if truth.stores[it.broker].disk != it]
+        self.seal = None if segment.seal is None else segment.seal.end
+        self.acknowledged = _acknowledged_end(truth, segment)
+        self.owed = max(self.acknowledged, self.seal or 0)
+        """The end of the records that consumers have to get."""
+        ends = {segment.start, self.acknowledged, self.owed, self.seal or segment.start}
+        ends |= {copy.span.end for copy in self.copies}
+        if max(ends) - segment.start <= MOST_CELLS:
+            ends |= set(range(segment.start, max(ends)))
+        self.ends = sorted(ends)
+
+    def ruler(self) -> Box:
+        """Return the offsets, with the seal and the acknowledged end."""
+        cells = [Box("offset", _offsets(start, end)) for start, end in pairwise(self.ends)]
+        boxes = list(self._marked(cells, is_labelled=True))
+        return Box("copy", self.name, "" if self.is_listed else "expired", boxes)
+
+    def copy_at(self, store: Store) -> Box:
+        """Return what a store has of the segment."""
+        copy, part = store.copies.get(self.segment.id), self._part_of(store)
+        if not part:
+            cells = [Box("blank") for _ in pairwise(self.ends)]
+            return Box("gap", self.name, boxes=list(self._marked(cells)))
+        fence = None
+        if copy is not None and copy.status is Status.FENCED:
+            fence = copy.span.end
+        elif copy is not None and copy.status is not Status.OPEN:
+            part += f", {copy.status.value}"
+        cells = [self._cell(store, start, end) for start, end in pairwise(self.ends)]
+        style = "" if self._is_replica(store) else "unlisted"
+        boxes = list(self._marked(cells, fence))
+        return Box("copy", self.name, part, boxes, style, self._lead_text(store))
+
+    def _is_replica(self, store: Store) -> bool:
+        return self.is_listed and store.disk in self.segment.replicas
+
+    def _part_of(self, store: Store) -> str:
+        segment = self.segment
+        if self._is_replica(store):
+            if segment.seal is not None:
+                return "replica"
+            return "primary" if store.disk == segment.primary else "follower"
+        if segment.id in store.copies:
+            return "not listed"
+        was_here = any(disk.broker == store.disk.broker for disk in self.lost)
+        return LOST if was_here and self.is_listed else ""
+
+    def _cell(self, store: Store, start: int, end: int) -> Box:
+        copy, offsets = store.copies.get(self.segment.id), _offsets(start, end)
+        requests = () if copy is None else copy.span.between(start, end).requests
+        if self._part_of(store) == LOST and end <= self.owed:
+            return Box("record", offsets, "✗", style="lost")
+        if not requests:
+            is_missed = self._is_replica(store) and end <= self.owed
+            return Box("record", offsets, "missing", style="missing") if is_missed else Box("blank")
+        text = request_name(requests[0]) if len(requests) == 1 else f"{len(requests)} records"
+        if end <= self.acknowledged:
+            text += " ✓"
+        if self.seal is not None and start >= self.seal:
+            return Box("record", offsets, text, style="beyond", note="cut off")
+        return Box("record", offsets, text)
+
+    def _marked(
+        self, cells: list[Box], fence: int | None = None, *, is_labelled: bool = False
+    ) -> Iterator[Box]:
+        """Yield the cells, with a mark at each end. Only the ruler names those of all copies."""
+        for place, end in enumerate(self.ends):
+            if end == self.acknowledged > self.segment.start:
+                yield Box("acked", "acked", str(end)) if is_labelled else Box("acked")
+            if end == self.seal:
+                yield Box("edge", "seal", str(end)) if is_labelled else Box("edge")
+            if end == fence:
+                yield Box("latch", "fence", str(end))
+            yield from cells[place : place + 1]
+
+    def _lead_text(self, store: Store) -> str:
+        lead = store.leads.get(self.segment.id)
+        if lead is None:
+            return ""
+        parts = [f"{request_name(it.answer.request)} waits" for it in lead.waiters]
+        parts += [f"{disk_name(it)} holds below {lead.held[it]}" for it in sorted(lead.held)]
+        return ", ".join(parts)
+
+
+def _acknowledged_end(truth: Truth, segment: Segment) -> int:
+    """Return the end of a segment's records that clients were told of."""
+    range_id, written = segment.id.range_id, truth.written.get(segment.id)
+    end = min(truth.promised.get(range_id, 0), segment.start if written is None else written.end)
+    if segment.seal is not None and segment.id.seq + 1 < truth.log(range_id).next_seq:
+        # The offsets above the seal belong to the next segment.
+        end = min(end, segment.seal.end)
+    return max(end, segment.start)
+
+
+def _offsets(start: int, end: int) -> str:
+    return str(start) if end == start + 1 else f"{start}-{end - 1}"

@@ -1,0 +1,85 @@
+"""What a cluster of the target does when it is left alone, and which of that is routine polling."""
+
+from collections.abc import Collection, Iterator
+from functools import cache
+
+from malachi_model.checker.model.network.actions import Action, Deliver, Elapse, Fire, MessageId
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.stage import small_layout
+from malachi_model.checker.model.network.transport import Network, Played
+
+IDLE_ACTIONS = 200
+"""For so many actions at most, an idle cluster is watched to learn what it sends."""
+
+Traffic = tuple[type, type, str]
+"""A kind of message, after the roles of its sender and its receiver."""
+
+
+def ticks(player: Player) -> Iterator[Fire]:
+    """Yield a tick of each running node that has work at one. It suspects the stopped brokers."""
+    network, layout = player.network, player.network.layout
+    dead = frozenset(each for each in layout.brokers if each in network.stopped)
+    for node in (*layout.frontends, *layout.coordinators, *sorted(player.truth.joined)):
+        if node not in network.stopped:
+            yield Fire(node, dead)
+
+
+def next_by_itself(player: Player, held: Collection[MessageId] = ()) -> Action | None:
+    """Return the arrival of the oldest message, or else a tick; None if the cluster is at rest.
+
+    Polling comes last. Its answers are then up to date, and no node does its work twice.
+    """
+    network = player.network
+    free = [each for each in network.in_flight if each not in held]
+    if free:
+        return Deliver(min(free, key=lambda each: is_polling(network, each)))
+    return _next_tick(player)
+
+
+def _next_tick(player: Player) -> Fire | None:
+    """Return the tick that has waited longest, or None if a round of ticks has changed no node."""
+    waiting = list(ticks(player))
+    earlier = dict(player.network.nodes)
+    for played in reversed(player.played):
+        action = played.action
+        if not isinstance(action, Deliver | Fire):
+            break
+        if played.node is not None and played.before is not None:
+            earlier[played.node] = played.before
+        if waiting == [action]:
+            return None if earlier == player.network.nodes else waiting[0]
+        waiting = [tick for tick in waiting if tick != action]
+    return waiting[0] if waiting else None
+
+
+def is_polling(network: Network, message_id: MessageId) -> bool:
+    """Whether a cluster without requests and faults sends such a message too."""
+    return _traffic(network, message_id) in _idle_traffic()
+
+
+def is_routine(network: Network, played: Played) -> bool:
+    """Whether an action only moves the polling on."""
+    match played.action:
+        case Deliver(message_id, is_repeated=False) if is_polling(network, message_id):
+            return all(is_polling(network, sent.id) for sent in played.sent)
+        case Fire() | Elapse():
+            return all(is_polling(network, sent.id) for sent in played.sent)
+        case _:
+            return False
+
+
+def _traffic(network: Network, message_id: MessageId) -> Traffic:
+    nodes = network.nodes
+    return type(nodes.get(message_id.sender)), type(nodes.get(message_id.to)), message_id.kind
+
+
+@cache
+def _idle_traffic() -> frozenset[Traffic]:
+    player = Player(small_layout())
+    for _ in range(IDLE_ACTIONS):
+        action = next(map(Deliver, player.network.in_flight), None) or _next_tick(player)
+        if action is None:
+            break
+        player.do(action)
+    sent = (envelope.id for played in player.played for envelope in played.sent)
+    return frozenset(_traffic(player.network, message_id) for message_id in sent)

@@ -1,0 +1,183 @@
+"""The data of the target's moving picture: its frames, reasons, copies and lessons."""
+
+import io
+import json
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.network.actions import Fire
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explorer.lessons import target_lessons
+from malachi_model.checker.tools.explorer.links import ExplorerError
+from malachi_model.checker.tools.explorer.target_film import film_of
+from malachi_model.checker.tools.explorer.target_walk import TargetWalk, open_target
+from malachi_model.reference.target.messages import Send
+from tests.target.test_target_explorer import after_losing, ask, choose, picture
+
+RELEASED = Path(__file__).parents[1] / "data" / "released" / "target-links.json"
+
+
+def played_on(screen, **request):
+    """Go on until the cluster is at rest, and return each screen."""
+    screens = [ask(screen.link, go_on=True, **request)]
+    while not screens[-1].film.is_at_rest:
+        assert len(screens) < 100
+        screens.append(ask(screens[-1].link, go_on=True, **request))
+    return screens
+
+
+def after(name, label):
+    """Return the screen after the first step of a stored run that begins with the label."""
+    labels = ask(name).labels
+    return ask(name, at=next(at for at, each in enumerate(labels) if each.startswith(label)))
+
+
+@pytest.mark.parametrize("old", json.loads(RELEASED.read_text()), ids=lambda it: it["label"][:12])
+def test_a_released_link_opens_at_the_same_step(old):
+    screen = ask(old["link"])
+
+    assert (screen.at, len(screen.labels) - 1) == (old["at"], old["steps"])
+    assert screen.labels[screen.at] == old["label"]
+
+
+@pytest.mark.slow_except("target-lesson-1")
+@pytest.mark.parametrize("name", target_lessons())
+def test_a_lesson_leads_to_its_question_and_each_role_cites_a_clause(name):
+    lesson, screen, tasks = target_lessons()[name], ask(name), []
+    while not screen.guide.answers:
+        film = screen.film
+        if film.frame in film.stops:
+            tasks.append(screen.guide.text)
+            assert screen.ahead in [choice.token for choice in film.menus[film.due]]
+            assert film.due not in [flight.id for flight in film.flights if flight.is_routine]
+        screen = ask(screen.link, go_on=True)
+        if screen.film.actor and "crashes" not in screen.labels[screen.at]:
+            assert any(reason.clauses for reason in screen.film.reasons)
+
+    assert tasks == [task.text for task in lesson.tasks]
+    assert sum(each.is_right for each in screen.guide.answers) == 1
+    assert bool(screen.breaking) == bool(lesson.rule)
+
+
+@pytest.mark.parametrize(("name", "harmed"), [("target-lesson-2", 1), ("target-lesson-4", 0)])
+def test_without_the_guard_of_a_lesson_an_acknowledged_record_is_cut_off(name, harmed):
+    screen = ask(name, at=999, beside=target_lessons()[name].beside)
+
+    assert "lies above a seal" in screen.sides[harmed].violations[0].sentence
+    assert "✓]* (cut off)" in picture(screen, harmed)
+    assert screen.sides[1 - harmed].violations == []
+    assert "sealed at" in picture(screen, 1 - harmed)
+    assert "cut off" not in picture(screen, 1 - harmed)
+
+
+def test_a_reader_leaves_a_lesson_and_comes_back():
+    lesson = ask("target-lesson-2")
+    away = choose(lesson, "b1 crashes")
+    back = ask(away.link, at=away.guide.back)
+
+    assert (back.guide, back.labels) == (lesson.guide, lesson.labels)
+    assert ask(back.left[0]).labels == away.labels
+
+
+def test_the_terminal_plays_a_lesson_with_its_reasons(monkeypatch, capsys):
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n" * 6 + "a 2\n"))
+
+    assert run(["explore", "target-lesson-1", "--terminal"]) == Exit.OK
+
+    printed = capsys.readouterr().out
+    assert "why (TGT-7)" in printed
+    assert "Right." in printed
+
+
+def test_the_same_message_gets_the_reason_of_the_code_that_ran():
+    (sound,) = after("target-lesson-3", "c1 -> b3: Fence").film.reasons
+    (blank,) = after("target-lesson-3", "c1 -> b4: Fence").film.reasons
+    (wrong,) = after("target-lesson-4", "c1 -> b4: Fence").film.reasons
+
+    assert [each.clauses[0].id for each in (sound, blank, wrong)] == ["TGT-9"] * 3
+    assert [each.is_defect for each in (sound, blank, wrong)] == [False, False, True]
+    assert sound.guards == []
+    assert f"# {blank.guards[0]}" in [line.strip() for line, _ in blank.code]
+    assert [line.strip() for line, has_run in blank.code if has_run][-1] == "return store, ()"
+
+
+def test_a_message_that_the_explorer_has_never_seen_is_drawn():
+    @dataclass(frozen=True, slots=True)
+    class Probe:
+        """Asks a store whether it is there."""
+
+        attempt: int
+
+    roles = replace(Roles(), coordinator=lambda node, _: (node, (Send("b1", Probe(1)),)))
+    walk = TargetWalk(open_target("target", ""), "specified")
+    walk.player = Player(walk.subject.layout, roles)
+    walk.play("", Fire("c1"))
+
+    film = film_of(walk, walk)
+
+    (flight,) = film.flights
+    assert (flight.kind, flight.meaning, flight.is_routine) == ("Probe", Probe.__doc__, False)
+    assert {"Deliver", "Drop"} <= {choice.label for choice in film.menus[flight.id]}
+
+
+@pytest.mark.slow
+def test_left_alone_the_cluster_heals_and_polling_is_passed_over():
+    *shown, rest = played_on(after_losing("b3"))
+
+    kinds = {each.film.arrived.kind for each in shown if each.film.arrived}
+    assert {"Fence", "RecordSeal", "Tail", "MoveReplica"} <= kinds
+    assert kinds.isdisjoint({"ListCopies", "Inventory", "ListTopics", "View"})
+    assert "on b3#1 b4 b1, sealed at 1" in picture(rest)
+    assert ask(rest.link, go_on=True).labels == rest.labels
+    assert ask("target", go_on=True, shows_routine=True).labels[1:] == ["f1 ticks"]
+
+
+def test_a_held_message_stays_in_flight_even_if_the_run_had_delivered_it():
+    sent = after("target-lesson-1", "f1 -> b3: Append")
+    slow = next(flight for flight in sent.film.flights if flight.to == "b4")
+
+    rest = played_on(sent, held=(slow.id,))[-1]
+
+    assert rest.film.flights == [slow]
+    assert "[0: missing]" in picture(rest).partition("b4 store")[2]
+
+
+@pytest.mark.slow
+def test_the_end_of_the_faults_is_shown_action_by_action_and_each_has_a_link():
+    ended = choose(after_losing("b3"), "the faults end")
+    seal = next(at for at, each in enumerate(ended.film.frames) if "RecordSeal" in each.label)
+
+    before, sealed = ask(ended.link, frame=seal - 1), ask(ended.link, frame=seal)
+
+    assert ("|seal 1|" in picture(before), "|seal 1|" in picture(sealed)) == (False, True)
+    assert (sealed.at, sealed.choices) == (ended.at, [])
+    assert sealed.sides[0].verdict == "No invariant is broken"
+    assert ask(sealed.link) == ask(before.link, go_on=True) == sealed
+    with pytest.raises(ExplorerError, match="`frame` is no number"):
+        ask("open=target&frame=x")
+
+
+def test_the_records_of_a_long_segment_share_cells_up_to_each_end():
+    full = choose(ask("target"), *["produce", "all messages"] * 6)
+
+    drawn = picture(choose(full, "produce", "Request", "Append"))
+
+    assert drawn.count("[0-5: 6 records ✓]") == 3
+    assert drawn.count("[6: p1.7]") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=20)
+@pytest.mark.parametrize("name", [each.name for each in TARGET_DEFECTS])
+def test_a_counterexample_plays_into_its_breach(name):
+    end = ask(name)
+    before = ask(end.link, frame=end.film.frame - 1)
+
+    assert before.sides[0].violations == []
+    assert ask(before.link, go_on=True).sides[0].violations == end.sides[0].violations != []

@@ -1,0 +1,137 @@
+"""The moving picture of the target protocol, in Chromium at 1440 by 900."""
+
+import pytest
+
+from malachi_model.checker.tools.explorer.lessons import target_lessons
+from tests.tools.explorer.test_explorer_page import IS_IN_REACH, tap, text
+
+pytestmark = pytest.mark.slow
+
+IN_VIEW = ".label, .flight, .cell.record, .listed, #controls > *, #time, #happened, .verdict"
+PLACES = "all => all.map(it => JSON.stringify(it.getBoundingClientRect()))"
+
+
+def open_film(page, server, link):
+    page.set_viewport_size({"width": 1440, "height": 900})
+    page.goto(f"{server.address}#{link}")
+    page.select_option("#speed", label="fastest")
+
+
+def node(page, name):
+    return page.locator(f".node:has([data-name='{name}'])")
+
+
+def pick(page, owner, words):
+    tap(page, owner)
+    tap(page, page.locator("#menu[open] button", has_text=words).first)
+
+
+def wait_for_pause(page):
+    page.wait_for_function("!playing", polling=100)
+    page.evaluate("queue.then(() => Promise.all(document.getAnimations().map(it => it.finished)))")
+
+
+def play(page):
+    tap(page, page.locator("#play"))
+    wait_for_pause(page)
+
+
+def assert_all_is_in_view(page):
+    hidden = f"all => all.filter(it => !({IS_IN_REACH})(it)).map(it => it.outerHTML)"
+    assert page.locator(IN_VIEW).evaluate_all(hidden) == []
+    assert page.locator("html, #stage, .keepers").evaluate_all(
+        "all => all.every(it => !it.scrollTop && !it.scrollLeft)"
+    )
+
+
+def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view(page, server):
+    open_film(page, server, "target")
+    places = page.locator(".node").evaluate_all(PLACES)
+
+    for name, words, listed in (
+        ("f1", "produce", "s0 on b3 b4 b1 open"),
+        ("b3", "crashes", "s0 on b2 b4 b1 sealed at 1"),
+        ("b4", "loses its disk", "s0 on b2 b4#1 b1 sealed at 1"),
+        ("f1", "produce", "s1 on b1 b4#1 b2 open"),
+    ):
+        pick(page, node(page, name), words)
+        play(page)
+        assert listed in " ".join(node(page, "v1").inner_text().split())
+        assert page.locator(".node").evaluate_all(PLACES) == places
+        assert_all_is_in_view(page)
+
+    records = page.locator(".node:not(.stopped) .record", has_text="p1.1 ✓").all()
+    assert len(records) == 3
+    assert len({record.bounding_box()["x"] for record in records}) == 1
+    assert "at rest" in text(page, "#reasons")
+
+
+@pytest.mark.long_except("target-lesson-2")
+@pytest.mark.parametrize("name", target_lessons())
+def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
+    lesson = target_lessons()[name]
+    page.emulate_media(color_scheme="dark")
+    open_film(page, server, name)
+
+    for task in lesson.tasks:
+        assert task.text.replace("**", "") in text(page, "#guide")
+        assert_all_is_in_view(page)
+        tap(page, page.locator(".due"))
+        tap(page, page.locator("#menu[open] .ahead"))
+        wait_for_pause(page)
+
+    tap(page, page.get_by_text(next(each.text for each in lesson.answers if each.is_right)))
+    assert text(page, ".why").startswith("Right.")
+    if lesson.beside:
+        tap(page, page.get_by_text(lesson.what_if))
+        assert "cut off" in text(page, ".cluster:has(.violation)")
+
+
+def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
+    def press(*keys):
+        for key in keys:
+            page.keyboard.press(key)
+            wait_for_pause(page)
+
+    open_film(page, server, "target")
+    press("n", "n", "Enter", "Enter", *["ArrowRight"] * 4)
+    assert "TGT-3" in text(page, "#reasons")
+
+    press("m", "Enter", "ArrowDown", "Enter", "p")
+    assert "Replicate held" in text(page, "#network")
+    assert "missing" in node(page, "b4").inner_text()
+
+    press("m", "Enter", "3")
+    assert text(page, "#happened").endswith("Replicate offset 0 of t/r0/s0 (lost)")
+    press("Home")
+    assert text(page, "#happened") == "The start"
+    press("End", "ArrowLeft")
+    assert "Response" in text(page, "#happened")
+    page.check("#routine")
+    press("ArrowRight")
+    assert text(page, "#happened").endswith("ticks")
+
+    page.click("text=The code that ran")
+    assert "return" in text(page, "#text mark >> nth=-1")
+
+
+def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, server):
+    open_film(page, server, "target")
+    pick(page, node(page, "f1"), "produce")
+    pick(page, page.locator("#whole"), "all messages arrive, until")
+    pick(page, node(page, "b3"), "loses its disk")
+    assert "disk lost" in node(page, "b3").inner_text()
+    pick(page, page.locator("#whole"), "the faults end")
+    assert "serves and heals" in text(page, ".verdict.good")
+
+    for name in ("b4", "b1"):
+        pick(page, node(page, name).locator(".label"), "loses its disk")
+    assert "than the protocol survives" in text(page, ".verdict")
+    assert page.locator(".verdict.good").count() == 0
+
+    tap(page, page.locator("#time"))
+    assert "The faults have ended" in text(page, "#reasons")
+    page.click("#draw")
+    page.wait_for_selector("#diagram img")
+    page.set_viewport_size({"width": 390, "height": 800})
+    assert page.evaluate("document.documentElement.scrollWidth") <= 390
