@@ -72,7 +72,7 @@ def shoot_comparison(browser: Browser, address: str) -> bytes:
 
 def shoot_window(browser: Browser, address: str) -> bytes:
     """Return a screenshot of the smallest window that has the text beside the cluster."""
-    page = browser.new_page(viewport={"width": 1200, "height": 660})
+    page = browser.new_page(viewport={"width": 1200, "height": 680})
     page.goto(address)
     page.evaluate("queue")
     return page.screenshot()

@@ -202,4 +202,4 @@ def test_the_help_has_the_words_of_the_target_and_only_commands_that_work(capsys
 
     printed = capsys.readouterr().out
     assert "[0: p1.1]: The record" in printed
-    assert [each for each in ("latch", "edge", "lesson", "Search") if each in printed] == []
+    assert [each for each in ("latch", " edge", "lesson", "Search") if each in printed] == []

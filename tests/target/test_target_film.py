@@ -163,6 +163,35 @@ def test_the_end_of_the_faults_is_shown_action_by_action_and_each_has_a_link():
         ask("open=target&frame=x")
 
 
+def test_a_dead_broker_has_no_copies_and_counts_as_a_lost_disk():
+    dead = choose(after_losing(), "b3 dies")
+
+    assert picture(dead).count("[0: p1.1 ✓]") == 2
+    assert "b3" not in dead.film.menus
+    assert choose(dead, "b4 dies").sides[0].verdict.startswith("More disks or copies were lost")
+
+
+def test_a_node_offers_an_old_message_once_more():
+    done = after_losing()
+    (old,) = (choice for choice in done.film.menus["b4"] if "Replicate offset 0" in choice.label)
+
+    film = ask(ask(done.link, take=(old.token,)).link).film
+
+    assert (film.arrived.kind, film.frames[-1].kind) == ("Replicate", "fault")
+    assert [flight.kind for flight in film.flights] == ["Holds"]
+
+
+@pytest.mark.slow
+def test_a_head_on_lost_disks_is_blamed_on_the_protocol_and_not_on_the_faults():
+    stuck = choose(ask("target"), "b3 loses", "b4 loses", "produce", "all messages")
+
+    (ended,) = choose(stuck, "the faults end").sides
+
+    assert stuck.sides[0].verdict.startswith("The protocol has listed disks")
+    assert ended.verdict.startswith("A known fault")
+    assert ended.notes[0].startswith("dead-head")
+
+
 def test_the_records_of_a_long_segment_share_cells_up_to_each_end():
     full = choose(ask("target"), *["produce", "all messages"] * 6)
 

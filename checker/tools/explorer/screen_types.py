@@ -64,7 +64,7 @@ class Panel:
     values: dict[str, str]
     laws: list[str]
     is_excused: bool = False
-    """Whether the faults excuse the protocol from a promise, so that the verdict is no success."""
+    """Whether the verdict is no success, although no invariant is reported as broken."""
 
 
 @dataclass(frozen=True, slots=True)

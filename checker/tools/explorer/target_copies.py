@@ -1,44 +1,48 @@
 """Draws the copies of a segment. All get the same cells, so that they are aligned by offset."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import pairwise
 
 from malachi_model.checker.model.network.truth import Truth, disk_name, request_name, segment_name
 from malachi_model.checker.tools.explorer.picture import Box
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import Segment
+from malachi_model.reference.target.values import Disk, Segment
 
 LOST = "disk lost"
 MOST_CELLS = 5
 """In a longer segment, the records between two ends share a cell."""
 
 
-def columns_of(truth: Truth) -> Iterator["Column"]:
+def columns_of(truth: Truth, lost: Collection[Disk]) -> Iterator["Column"]:
     """Yield a column for each segment that is listed, or that a disk still has."""
     for name in sorted(truth.listings):
         for segment in sorted(truth.segments_ever(name), key=lambda each: each.id):
-            column = Column(truth, segment)
-            if column.is_listed or any(it.status is not Status.REMOVED for it in column.copies):
+            column = Column(truth, segment, lost)
+            statuses = {copy.status for copy in column.copies.values()}
+            if column.is_listed or statuses - {Status.REMOVED}:
                 yield column
 
 
 class Column:
     """One segment in the picture: its offsets, and what each store has of them."""
 
-    def __init__(self, truth: Truth, segment: Segment) -> None:
+    def __init__(self, truth: Truth, segment: Segment, lost: Collection[Disk]) -> None:
         self.segment = segment
         self.name = segment_name(segment.id)
         self.is_listed = truth.topic(segment.id.range_id.topic).segment(segment.id) is not None
-        stores = truth.stores.values()
-        self.copies = [it.copies[segment.id] for it in stores if segment.id in it.copies]
-        self.lost = [it for it in segment.replicas if truth.stores[it.broker].disk != it]
+        self.copies = {
+            store.disk: store.copies[segment.id]
+            for store in truth.stores.values()
+            if segment.id in store.copies and store.disk not in lost
+        }
+        self.lost = [disk for disk in segment.replicas if disk in lost]
         self.seal = None if segment.seal is None else segment.seal.end
         self.acknowledged = _acknowledged_end(truth, segment)
         self.owed = max(self.acknowledged, self.seal or 0)
         """The end of the records that consumers have to get."""
         ends = {segment.start, self.acknowledged, self.owed, self.seal or segment.start}
-        ends |= {copy.span.end for copy in self.copies}
+        ends |= {copy.span.end for copy in self.copies.values()}
         if max(ends) - segment.start <= MOST_CELLS:
             ends |= set(range(segment.start, max(ends)))
         self.ends = sorted(ends)
@@ -51,7 +55,7 @@ class Column:
 
     def copy_at(self, store: Store) -> Box:
         """Return what a store has of the segment."""
-        copy, part = store.copies.get(self.segment.id), self._part_of(store)
+        copy, part = self.copies.get(store.disk), self._part_of(store)
         if not part:
             cells = [Box("blank") for _ in pairwise(self.ends)]
             return Box("gap", self.name, boxes=list(self._marked(cells)))
@@ -66,7 +70,7 @@ class Column:
         return Box("copy", self.name, part, boxes, style, self._lead_text(store))
 
     def _is_replica(self, store: Store) -> bool:
-        return self.is_listed and store.disk in self.segment.replicas
+        return self.is_listed and store.disk in set(self.segment.replicas) - set(self.lost)
 
     def _part_of(self, store: Store) -> str:
         segment = self.segment
@@ -74,13 +78,13 @@ class Column:
             if segment.seal is not None:
                 return "replica"
             return "primary" if store.disk == segment.primary else "follower"
-        if segment.id in store.copies:
+        if store.disk in self.copies:
             return "not listed"
         was_here = any(disk.broker == store.disk.broker for disk in self.lost)
         return LOST if was_here and self.is_listed else ""
 
     def _cell(self, store: Store, start: int, end: int) -> Box:
-        copy, offsets = store.copies.get(self.segment.id), _offsets(start, end)
+        copy, offsets = self.copies.get(store.disk), _offsets(start, end)
         requests = () if copy is None else copy.span.between(start, end).requests
         if self._part_of(store) == LOST and end <= self.owed:
             return Box("record", offsets, "✗", style="lost")

@@ -56,7 +56,7 @@ def _kind(network: Network, played: Played) -> str:
     match played.action:
         case actions.Ask():
             return "request"
-        case actions.Deliver(is_repeated=False) | actions.Fire() | actions.Restart():
+        case actions.Deliver(is_repeated=False, is_old=False) | actions.Fire() | actions.Restart():
             return "step"
         case _:
             return "fault"
@@ -77,6 +77,8 @@ def _flight(network: Network, message_id: actions.MessageId, message: Message) -
 
 def _owner(step: Step) -> str:
     """Return the message or node on which a user clicks to take a step."""
+    if isinstance(step, actions.Deliver) and step.is_old:
+        return step.id.to
     if isinstance(step, actions.Deliver | actions.Drop):
         return message_id_text(step.id)
     names = (getattr(step, name, None) for name in ("node", "broker", "frontend"))
@@ -95,7 +97,7 @@ def _menus(walk: TargetWalk) -> dict[str, list[Choice]]:
 
 def _menu_label(walk: TargetWalk, step: Step) -> str:
     match step:
-        case actions.Deliver():
+        case actions.Deliver(is_old=False):
             return "Deliver, and keep a duplicate" if step.is_repeated else "Deliver"
         case actions.Drop():
             return "Drop"
@@ -123,6 +125,8 @@ def _effect(network: Network, played: Played) -> str:
         return f"{action.id.to} is stopped, and does not get it."
     if node is None:
         return ""
+    if node in network.dead:
+        return f"{node} never starts again, and what it had is lost."
     if node in network.stopped:
         return f"{node} keeps only what is durable."
     receivers: dict[str, list[str]] = {}

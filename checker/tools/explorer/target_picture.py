@@ -56,13 +56,16 @@ Facts = Iterator[tuple[str, str]]
 def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
     """Return the picture: those who ask, and those who list and store the segments."""
     network, layout = player.network, player.network.layout
-    columns = list(columns_of(player.truth))
+    # A defect can give a new disk the id of a lost one.
+    in_use = {network.store_of(each).disk for each in layout.brokers if each not in network.dead}
+    columns = list(columns_of(player.truth, player.losses.disks - in_use))
 
     def draw(name: str) -> Box:
         node = network.nodes[name]
         boxes = [*(Box("fact", *each) for each in _facts(node)), *_segments(node, columns)]
         state = "stopped" if name in network.stopped else ""
-        return Box("node", name, type(node).__name__.lower(), boxes, style=state, note=state)
+        note = "dead" if name in network.dead else state
+        return Box("node", name, type(node).__name__.lower(), boxes, style=state, note=note)
 
     clients = Box("node", CLIENTS, boxes=[Box("fact", *each) for each in _calls(player, requests)])
     callers = [clients, *map(draw, (*layout.frontends, *layout.coordinators))]

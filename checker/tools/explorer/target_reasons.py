@@ -170,7 +170,7 @@ def _sources_in(file: str) -> dict[tuple[str, int], Source]:
         if not isinstance(function, ast.FunctionDef):
             continue
         citing = CITING.match(ast.get_docstring(function) or "")
-        first = min(each.lineno for each in (function, *function.decorator_list))
+        first = min((each.lineno for each in function.decorator_list), default=function.lineno)
         numbers = range(function.lineno, (function.end_lineno or function.lineno) + 1)
         sources[function.name, first] = Source(
             path,

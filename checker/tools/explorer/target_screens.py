@@ -234,7 +234,7 @@ def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
         broken,
         [*verdict.notes, *notes],
         node_values(walk.player),
-        list(invariant_lines(walk.player.truth)),
+        list(invariant_lines(walk.player)),
         verdict.is_excused,
     )
 

@@ -5,15 +5,17 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.network.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
-    excess_losses,
     no_acknowledged_record_is_lost,
 )
+from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS
+from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
-from malachi_model.checker.model.network.truth import Truth
+from malachi_model.checker.model.network.truth import segment_name
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk
 from malachi_model.spec.premises import in_words
+from malachi_model.spec.vocabulary import SegmentId
 
 OF_COPIES = (no_acknowledged_record_is_lost, a_sealed_segment_is_on_a_majority)
 """These count a lost copy as a holder, so they pass even if no copy is left."""
@@ -40,9 +42,24 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     player = walk.player
     if player.breaches:
         return Verdict(f"{counted(len(player.breaches), 'invariant')} broken")
-    if losses := tuple(excess_losses(player.truth)):
+    if player.known:
+        faults = (
+            f"{name}: {KNOWN_FAULTS[name]}. Here, {breach.harm}."
+            for name, breach in player.known.items()
+        )
+        return Verdict("A known fault of the protocol stops service", (*faults,), is_excused=True)
+    short = _short_of_copies(player)
+    if short.keys() & player.losses.forfeited:
         headline = "More disks or copies were lost than the protocol survives"
-        return Verdict(headline, (*losses, NO_PROMISES), is_excused=True)
+        return Verdict(headline, (*short.values(), NO_PROMISES), is_excused=True)
+    if short:
+        headline = "The protocol has listed disks that were already lost"
+        return Verdict(headline, (*short.values(),), is_excused=True)
+    return _verdict_on_service(walk)
+
+
+def _verdict_on_service(walk: TargetWalk) -> Verdict:
+    network = walk.player.network
     if walk.was_service_due is None:
         return Verdict("No invariant is broken")
     if walk.was_service_due:
@@ -51,16 +68,29 @@ def verdict_of(walk: TargetWalk) -> Verdict:
             ("Every valid request succeeded. Healing did all that the running brokers allow.",),
         )
     notes = [SERVICE_NEEDS]
-    if stopped := " ".join(sorted(player.network.stopped)):
+    if stopped := " ".join(sorted(network.stopped - network.dead)):
         notes.append(f"Still stopped: {stopped}. Restart them, and end the faults again.")
     return Verdict(
         "Service is not due, so serving and healing were not judged", tuple(notes), is_excused=True
     )
 
 
-def invariant_lines(truth: Truth) -> Iterator[str]:
+def _short_of_copies(player: Player) -> dict[SegmentId, str]:
+    """Return a sentence on each listed segment of whose copies no majority is intact."""
+    losses = player.losses
+    return {
+        segment.id: (
+            f"Intact copies of {segment_name(segment.id)}: {len(losses.intact(segment))}"
+            f" of {len(segment.replicas)}. The protocol needs {losses.majority}."
+        )
+        for segment in player.truth.listed()
+        if not losses.has_majority(segment, ())
+    }
+
+
+def invariant_lines(player: Player) -> Iterator[str]:
     """Yield each invariant with its clause, and with its limit if it does not always apply."""
-    has_lost_too_much = any(excess_losses(truth))
+    has_lost_too_much = bool(_short_of_copies(player).keys() & player.losses.forfeited)
     for name, invariant in INVARIANTS.items():
         line = f"{in_words(name)} {statement_of(name).clause}"
         if invariant in SERVICE_INVARIANTS:

@@ -36,7 +36,7 @@ from malachi_model.checker.tools.explorer.subjects import (
     refuse_long_run,
     require_scope,
 )
-from malachi_model.checker.tools.explorer.target_routine import ticks
+from malachi_model.checker.tools.explorer.target_routine import is_polling, ticks
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId
@@ -57,6 +57,8 @@ MESSAGES, TIMERS = "Messages in flight", "Timers"
 KEYS = (b"a", b"b")
 GROUP = Group("g")
 RECENT_REQUESTS = 6
+OLD_MESSAGES = 2
+"""So many of the last messages to a node are offered to arrive once more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +220,7 @@ class TargetWalk:
     def label_of(self, step: Step) -> str:
         """Return a step that is about to happen in one line."""
         if isinstance(step, actions.Deliver | actions.Drop):
-            return wording.line_text(step, self.player.network.in_flight.get(step.id))
+            return wording.line_text(step, self.player.network.sent.get(step.id))
         return wording.line_text(step)
 
     def choices(self) -> list[Choice]:
@@ -262,6 +264,7 @@ class TargetWalk:
                 yield Offer(f"Requests at {frontend}", actions.Ask(request, frontend, operation))
         yield from (Offer(TIMERS, step) for step in _timers(player))
         yield from (Offer(FAULTS, step) for step in _faults(player))
+        yield from (Offer(FAULTS, step) for step in _old_messages(player))
 
 
 def token_of(step: Step) -> str:
@@ -341,8 +344,18 @@ def _faults(player: Player) -> Iterator[Step]:
         if network.is_possible(actions.LoseDisk(broker)):
             yield actions.LoseDisk(broker)
         if broker not in network.stopped:
+            yield actions.Stop(broker, is_final=True)
             for segment_id in sorted(network.store_of(broker).copies):
                 yield actions.DamageCopy(broker, segment_id)
             for node in layout.coordinators:
                 if node not in network.stopped:
                     yield actions.Fire(node, frozenset({broker}))
+
+
+def _old_messages(player: Player) -> Iterator[Step]:
+    network = player.network
+    past = [each for each in network.sent if each not in network.in_flight]
+    for node in network.nodes:
+        if node not in network.stopped:
+            own = [each for each in past if each.to == node and not is_polling(network, each)]
+            yield from (actions.Deliver(each, is_old=True) for each in own[-OLD_MESSAGES:])

@@ -9,9 +9,16 @@ pytestmark = pytest.mark.slow
 
 IN_VIEW = ".label, .flight, .cell.record, .listed, #controls > *, #time, #happened, .verdict"
 PLACES = "all => all.map(it => JSON.stringify(it.getBoundingClientRect()))"
+END_OF_FLIGHT = """(message) => {
+  land(shown.film.flights[0], false, 1000);
+  message.getAnimations()[0].finish();
+  const { x, y, width, height } = message.getBoundingClientRect();
+  return [x + width / 2, y + height / 2];
+}"""
 
 
-def open_film(page, server, link):
+def open_film(page, server, link, motion="reduce"):
+    page.emulate_media(reduced_motion=motion)
     page.set_viewport_size({"width": 1440, "height": 900})
     page.goto(f"{server.address}#{link}")
     page.select_option("#speed", label="fastest")
@@ -45,7 +52,7 @@ def assert_all_is_in_view(page):
 
 
 def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view(page, server):
-    open_film(page, server, "target")
+    open_film(page, server, "target", motion="no-preference")
     places = page.locator(".node").evaluate_all(PLACES)
 
     for name, words, listed in (
@@ -64,6 +71,12 @@ def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view
     assert len(records) == 3
     assert len({record.bounding_box()["x"] for record in records}) == 1
     assert "at rest" in text(page, "#reasons")
+
+    pick(page, node(page, "f1"), "produce")
+    wait_for_pause(page)
+    frontend = node(page, "f1").bounding_box()
+    port = [frontend["x"] + frontend["width"], frontend["y"] + frontend["height"] / 2]
+    assert page.locator(".flight").evaluate(END_OF_FLIGHT) == pytest.approx(port, abs=2)
 
 
 @pytest.mark.long_except("target-lesson-2")

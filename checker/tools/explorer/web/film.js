@@ -20,7 +20,8 @@ function visibleFrames() {
 }
 
 async function move(screen) {
-  if (screen.film.frame > shown.film.frame) await land(screen.film.arrived, screen.film.is_lost, travelTime());
+  const { frame, arrived, is_lost, is_at_rest } = screen.film;
+  if (frame > shown.film.frame && !is_at_rest) await land(arrived, is_lost, travelTime());
   show(screen, travelTime());
 }
 
@@ -84,14 +85,18 @@ function showFilm(milliseconds) {
 }
 
 function showReasons({ frame, arrived, reasons, effect, is_at_rest, is_midway }) {
+  if (is_at_rest) {
+    const but = held.size ? ", but for the held messages" : "";
+    fill($("reasons"), make("p note", `The cluster is at rest${but}: more ticks change nothing. Click a node for a request or a fault.`));
+    return;
+  }
   fill($("reasons"),
-    is_at_rest && make("p note", `The cluster is at rest${held.size ? ", but for the held messages" : ""}. Click a node for a request or a fault.`),
     isBroken() && make("p note", "The run ends here. Play shows it again."),
     is_midway && make("p note", "The faults have ended, and the checker chooses the actions of this step."),
     arrived && make("p meaning", make("b", `${arrived.kind}: `), prose(arrived.meaning)),
     effect && make("p", prose(effect)),
     reasons.length && [make("h2", "Why"), reasons.map(reason)],
-    (frame === shown.film.stops[0] || !(reasons.length || is_at_rest || is_midway || shown.guide)) && make("p meaning", "Click a node or a message to choose what happens. Play lets the cluster go on."));
+    (frame === shown.film.stops[0] || !(reasons.length || is_midway || shown.guide)) && make("p meaning", "Click a node or a message to choose what happens. Play lets the cluster go on."));
 }
 
 function reason({ sentence, clauses, guards, place, code, is_defect }, index) {

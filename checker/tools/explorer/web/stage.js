@@ -17,7 +17,10 @@ function drawStage() {
     const changed = [...keepers.querySelectorAll(".changed:not(.fact)")].pop();
     if (changed) scrollToShow(keepers, changed);
   }
-  for (const calls of $("stage").querySelectorAll(".as-clients .facts")) calls.scrollTop = calls.scrollHeight;
+  // The clients show as many of their last requests as fit. Their menu has the others.
+  for (const calls of $("stage").querySelectorAll(".as-clients .facts")) {
+    while (calls.children.length > 1 && calls.scrollHeight > calls.clientHeight) calls.firstChild.remove();
+  }
 }
 
 function scrollToShow(keepers, part) {
@@ -131,9 +134,10 @@ function wire(flight, place, style) {
 
 const ends = ({ sender, to }) => `${sender} → ${to}`.replace("the clients", "client");
 
-function drawFlights(milliseconds = 0) {
+function drawFlights(milliseconds = 0, more = []) {
   if (!$("network")) return;
-  const flights = shown.film.flights.filter((each) => $("routine").checked || !each.is_routine || held.has(each.id));
+  const flights = shown.film.flights.filter((each) => $("routine").checked || !each.is_routine || held.has(each.id))
+    .concat(more);
   const isCrowded = flights.length > CROWD, before = places;
   fill($("network")).classList.toggle("crowded", isCrowded);
   places = new Map([...before].filter(([id, place]) =>
@@ -160,8 +164,13 @@ function drawFlights(milliseconds = 0) {
 
 // Lets a message of the picture reach its receiver, or fall out of the network.
 async function land(flight, isLost, milliseconds) {
-  const pill = flight && partNamed(flight.id);
-  if (!pill || !milliseconds) return;
+  if (!flight || !milliseconds || !$("network")) return;
+  if (!partNamed(flight.id)) { // an old message once more, or polling that has come to matter
+    drawFlights(milliseconds, [flight]);
+    await wait(milliseconds);
+  }
+  const pill = partNamed(flight.id);
+  if (!pill) return;
   const timing = { duration: milliseconds, easing: "ease-in", fill: "forwards" };
   if (isLost) {
     pill.classList.add("lost");
