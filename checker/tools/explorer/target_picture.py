@@ -12,6 +12,7 @@ from malachi_model.checker.model.network.truth import (
     request_name,
     segment_name,
 )
+from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.explorer.picture import Box
 from malachi_model.checker.tools.explorer.target_copies import Column, columns_of
@@ -92,9 +93,9 @@ def _segments(node: Node, columns: list[Column]) -> Iterator[Box]:
 
 
 def node_values(player: Player) -> dict[str, str]:
-    """Return every field of every node as Python prints it, apart from the settings."""
+    """Return every field of every node, apart from the settings."""
     return {
-        f"{name}.{each.name}": repr(getattr(node, each.name))
+        f"{name}.{each.name}": shown(getattr(node, each.name), names=wording.NAMES)
         for name, node in player.network.nodes.items()
         for each in fields(node)
         if each.name != "settings"
