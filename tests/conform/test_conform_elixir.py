@@ -308,7 +308,7 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     assert {name: each["clause"] for name, each in failed.items() if name not in selected} == FAULTS
     assert {each["signature"].split()[1] for each in selected.values()} <= {*READS, "record_fence"}
     golden("conform run", re.findall(r"(?m)^\d.*", said))
-    golden("conform run", said, "listed-replicas", "ArgumentError")
+    golden("conform run", said, "listed-replicas", "(argument): ArgumentError")
     assert {name for each in read_known(known) for name in each.scenarios} == FAULTS.keys()
     only = [each for name in (*failed, "core-headers-count") for each in ("--only", name)]
     assert judged(production, "--no-shrink", "--known", str(known), *whole, *only) == Exit.OK
