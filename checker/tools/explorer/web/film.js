@@ -106,11 +106,11 @@ function reason({ sentence, clauses, guards, place, code, is_defect }, index) {
   const source = () => openText(place, make("p", "The marked lines ran in this step."),
     make("pre", code.map(([line, hasRun]) => make(hasRun ? "mark" : "span", `${line}\n`))));
   // The chief reason gets the whole sentence of its clause, if it has only one.
-  const said = index === 0 && clauses.length === 1 && !is_defect ? clauses[0].sentence : sentence;
+  const rule = index === 0 && place && clauses.length === 1 && make("p clause", prose(clauses[0].sentence));
   return make(`div reason ${is_defect ? "defect" : ""}`,
-    make("p", is_defect && make("b bad", "The defect: "), prose(said)),
+    make("p", is_defect && make("b bad", "The defect: "), prose(sentence)),
     guards.map((each) => make("p guard", make("b", "Here: "), prose(each))),
-    clauses.map(clause), place && button("The code that ran", source, "cite"));
+    clauses.map(clause), rule, place && button("The code that ran", source, "cite"));
 }
 
 function showTimeline() {

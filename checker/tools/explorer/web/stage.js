@@ -7,6 +7,7 @@ const FEW_CALLERS = 3; // a cluster with no more has room for larger text
 let places = new Map(); // where each message waits, so that it stays there
 
 const partNamed = (name) => $("stage").querySelector(`[data-name="${CSS.escape(name)}"]`);
+const lastDigits = (offsets) => offsets.replace(/\d{3,}(\d\d)/g, "…$1");
 const isFact = ({ kind }) => kind === "fact";
 
 function drawStage() {
@@ -76,8 +77,8 @@ function segmentPart(part) {
       const words = [make("span unseen", `offset ${title}: `), text, note && make("small", note)];
       return make(`div cell record ${style} ${is_changed ? "changed" : ""}`, words);
     }
-    if (kind === "offset" || kind === "blank") return make(`div cell ${kind}`, title);
-    return make(`div mark is-${kind}`, title && make(`span ${is_changed ? "new" : ""}`, title, make("span at", ` ${text}`)));
+    if (kind === "offset" || kind === "blank") return Object.assign(make(`div cell ${kind}`, lastDigits(title)), { title });
+    return make(`div mark is-${kind}`, title && make(`span ${is_changed ? "new" : ""}`, title, make("span at", ` ${lastDigits(text)}`)));
   };
   const caption = make("div caption", part.text && make("span", make("span unseen", `${part.title}: `), part.text));
   const lead = part.note && Object.assign(make("div lead", make("span", part.note)), { title: part.note });
