@@ -1,7 +1,8 @@
 """Runs Sphinx on a `Book`, with MyST as the Markdown parser and Furo as the theme."""
 
 import json
-from collections.abc import Callable, Iterator
+import posixpath
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from html import escape
 from io import StringIO
@@ -72,8 +73,7 @@ def build_html(book: Book, folder: Path, show: Callable[[str], None]) -> list[st
         app.connect("html-collect-pages", handlers.source_pages)
         app.build()
     (folder / "_static" / "weights.js").write_text(handlers.ranking.script(), "utf-8")
-    for old, new in book.redirects.items():
-        (folder / f"{old}.html").write_text(_redirect_page(f"{new}.html"), "utf-8")
+    write_redirects(book.redirects, folder)
     (folder / ".nojekyll").touch()  # or GitHub Pages hides `_static`
     return [*handlers.links.broken_link_lines(), *strip_colors(warnings.getvalue()).splitlines()]
 
@@ -172,6 +172,15 @@ def _write_sources(book: Book, folder: Path) -> None:
         text = (book.root / page.file).read_text("utf-8-sig") if page.file else ""
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / f"{name}.md").write_text(strip_myst_syntax(text), "utf-8")
+
+
+def write_redirects(redirects: Mapping[str, str], folder: Path) -> None:
+    """Write a page at each old name that leads to the new one."""
+    for old, new in redirects.items():
+        address = posixpath.relpath(f"/{new}.html", posixpath.dirname(f"/{old}"))
+        file = folder / f"{old}.html"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(_redirect_page(address), "utf-8")
 
 
 def _redirect_page(address: str) -> str:

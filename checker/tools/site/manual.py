@@ -17,9 +17,13 @@ RELEASED = {
     "conformance": "test-a-frontend",
     "counterexamples": "change-a-rule",
     "histories-from-other-tools": "histories",
-    "judge": "log-checks",
+    "judge": "events",
     "recordings": "recordings",
     "worlds": "scopes",
+    "docs/reference/live-scenarios": "live",
+    "docs/reference/log-checks": "events",
+    "docs/reference/tracing": "events",
+    "docs/reference/mappings": "events",
 }
 """For each manual page of an earlier site, the stem of the Markdown file with its subject."""
 

@@ -222,7 +222,12 @@ def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_she
     files = {name: text for name, kind, text in blocks if kind == "toml" and "\ndo = " in text}
     every = ["kill", "pause", "cut-off", "split"]
     uncut = ["kill", "pause", "split"]
-    expected = {"faults.toml": ["kill"], "compose.toml": every, "kubernetes.toml": uncut}
+    expected = {
+        "faults.toml": ["kill"],
+        "compose.toml": every,
+        "kubernetes.toml": uncut,
+        "directed.toml": ["kill", "wipe", "split"],
+    }
 
     assert set(files) == set(expected)
     for name, text in files.items():

@@ -25,7 +25,7 @@ from tests.support.live_clusters import MARKUP, SECRET, demo, live
 from tests.support.schemas import validator
 from tests.support.simulated_time import simulated_time
 
-MANUAL = (ROOT / "docs" / "reference" / "live-scenarios.md").read_text("utf-8")
+MANUAL = (ROOT / "docs" / "reference" / "live.md").read_text("utf-8")
 CLOSED_BY = {
     "blank-primary": None,
     "counter-off-edge": "open-at-edge",

@@ -27,6 +27,7 @@ from malachi_model.checker.tools.explorer.subjects import catalog
 from malachi_model.checker.tools.site import manual
 from malachi_model.checker.tools.site.book import Book, SitePage
 from malachi_model.checker.tools.site.folder import LIST, replace_site
+from malachi_model.checker.tools.site.generator import write_redirects
 from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
 from tests.support.installs import environment, once, run_there
@@ -177,6 +178,19 @@ def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
     assert [old for old, new in moved.items() if new == "docs/index"] == []
 
 
+def test_each_released_address_of_the_manual_is_a_page_or_leads_to_one(tmp_path):
+    pages = [manual.page_name(file) for file in manual.manual_files(ROOT)]
+    write(tmp_path, {f"{name}.html": "" for name in pages})
+    released = (DATA / "0434f99f" / "manual.txt").read_text().split()
+
+    write_redirects(manual.redirects(pages), tmp_path)
+
+    assert [each for each in released if not (tmp_path / each).is_file()] == []
+    assert broken_links(tmp_path) == []
+    assert parsed(tmp_path / "docs/reference/tracing.html").links == ["events.html"]
+    assert parsed(tmp_path / "judge.html").links == ["docs/reference/events.html"]
+
+
 @pytest.mark.skipif(not shutil.which("actionlint"), reason="needs actionlint: see .ci/tools")
 def test_the_workflow_passes_actionlint_and_uploads_the_folder_that_it_builds():
     workflow = ROOT / ".github" / "workflows" / "site.yml"
@@ -276,10 +290,11 @@ def test_the_addresses_of_the_last_release_still_exist(whole):
 def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
     for path in whole.rglob("*.html"):
         page = parsed(path)
+        name = path.relative_to(whole).as_posix().removesuffix(".html")
 
         assert [each["lang"] for each in page.tags["html"]] == ["en"], path
         assert len(page.ids) == len(set(page.ids)), path
-        assert len(page.tags["h1"]) == 1 or path.stem in {"search", *manual.RELEASED}, path
+        assert len(page.tags["h1"]) == 1 or name in {"search", *manual.RELEASED}, path
 
 
 @slow

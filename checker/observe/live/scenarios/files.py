@@ -26,7 +26,7 @@ from malachi_model.checker.support.inputs import UnreadableError, read_toml, shi
 from malachi_model.checker.support.wording import counted, unknown
 
 PACKAGE = "malachi_model.checker.observe.live.scenarios"
-MANUAL = "docs/reference/live-scenarios.md"
+MANUAL = "docs/reference/live.md"
 KINDS: Mapping[str, type[AnyStep]] = {
     "produce": steps.ProduceStep,
     "read": steps.ReadStep,
