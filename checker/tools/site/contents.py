@@ -1,6 +1,6 @@
 """Chooses the pages of the site, and their order in the sidebar."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 
 from docutils import nodes
@@ -32,7 +32,10 @@ EVIDENCE = {
     "trace": "Traceability",
     "deviations": "Deviations",
     "pictures": "Pictures",
+    "names": "All names",
 }
+AFTER_CHAPTERS = "Malachi: reference"
+"""The heading of the index whose pages follow Malachi's chapters in the sidebar."""
 
 
 def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
@@ -64,26 +67,25 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
     entries |= {
         name: LinkTarget(story.record.title, f"{name}.html") for name, story in told.items()
     }
-    return Book(ROOT, pages, _sidebar(pages), entries, manual.redirects(pages), is_checkout())
+    return Book(ROOT, pages, sidebar(pages), entries, manual.redirects(pages), is_checkout())
 
 
-def _sidebar(pages: Mapping[str, SitePage]) -> Sidebar:
-    """Return the sidebar's groups of pages: those of the manual, Specification and Evidence."""
-    chapters = {name: name.capitalize() for name in PAGES if name != "index"}
-    own = {
-        "Specification": {
-            "protocol": "Overview",
-            "lessons": "Lessons and explorer",
-            **chapters,
-            "names": "All names",
-        },
-        "Evidence": {name: title for name, title in EVIDENCE.items() if name in pages},
-    }
-    listed = [
+def sidebar(pages: Collection[str]) -> Sidebar:
+    """Return the groups of the manual's index, with the other chapters and the generated pages."""
+    groups = [
         (caption, {manual.page_name(file): title for file, title in group.items()})
         for caption, group in manual.index_groups(ROOT).items()
     ]
-    return dict([*listed[:1], *own.items(), *listed[1:]])
+    _, first_steps = groups[0]
+    first_steps["lessons"] = "Lessons and explorer"
+
+    chapters = {name: name.capitalize() for name in PAGES if name not in {"index", "target"}}
+    place = [caption for caption, _ in groups].index(AFTER_CHAPTERS)
+    groups.insert(place, ("Malachi: specification", {"protocol": "Overview", **chapters}))
+
+    generated = {name: title for name, title in EVIDENCE.items() if name in pages}
+    groups.insert(-1, ("Evidence", generated))
+    return dict(groups)
 
 
 def _append_generated(make: Callable[[], nodes.section], document: nodes.document) -> None:

@@ -19,12 +19,13 @@ from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.report.citations import ROOT
+from malachi_model.checker.report.spec_lookup import PAGES
 from malachi_model.checker.report.stories import all_explanations
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.tools import site
 from malachi_model.checker.tools.explorer import bundle
 from malachi_model.checker.tools.explorer.subjects import catalog
-from malachi_model.checker.tools.site import manual
+from malachi_model.checker.tools.site import contents, manual
 from malachi_model.checker.tools.site.book import Book, SitePage
 from malachi_model.checker.tools.site.folder import LIST, replace_site
 from malachi_model.checker.tools.site.generator import write_redirects
@@ -189,6 +190,16 @@ def test_each_released_address_of_the_manual_is_a_page_or_leads_to_one(tmp_path)
     assert broken_links(tmp_path) == []
     assert parsed(tmp_path / "docs/reference/tracing.html").links == ["events.html"]
     assert parsed(tmp_path / "judge.html").links == ["docs/reference/events.html"]
+
+
+def test_the_sidebar_has_each_page_once_and_keeps_the_target_apart_from_malachi():
+    groups = contents.sidebar(contents.EVIDENCE)
+    names = [name for group in groups.values() for name in group]
+
+    assert len(names) == len(set(names))
+    assert {"lessons", *(manual.page_name(f"spec/{name}.md") for name in PAGES)} < set(names)
+    assert "target" in groups["The target"]
+    assert "rolling" in groups["Malachi: specification"]
 
 
 @pytest.mark.skipif(not shutil.which("actionlint"), reason="needs actionlint: see .ci/tools")
