@@ -9,6 +9,7 @@ from typing import Literal, NewType, Union, get_args, get_origin
 import pytest
 from jsonschema import Draft202012Validator
 
+from malachi_model.checker.conform.roles.envelopes import role_schema
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import codecs
 from malachi_model.checker.model.network.actions import MessageId
@@ -82,6 +83,21 @@ def test_the_schema_accepts_what_is_written():
         for _, value in drawn([seed]):
             codec = style.of(type(value))
             Draft202012Validator(schema | codec.used()).validate(codec.encode(value))
+
+
+def test_a_field_that_may_be_missing_may_be_left_out():
+    schemas, left_out = role_schema()["$defs"], set()
+    for kind, value in drawn(range(8)):
+        written = WIRE.of(kind).encode(value)
+        nulls = {name for name, each in written.items() if each is None}
+        if kind is Message and nulls:
+            short = {name: each for name, each in written.items() if name not in nulls}
+
+            assert WIRE.of(kind).decode(short, "it") == value
+            assert nulls.isdisjoint(schemas[written["type"]]["required"])
+            left_out |= {(written["type"], name) for name in nulls}
+
+    assert ("Remove", "moves") in left_out
 
 
 def damaged(dice, term):

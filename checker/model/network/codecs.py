@@ -77,6 +77,17 @@ def _defaults(kind: type) -> dict[str, object]:
     return dict(vars(kind)["_field_defaults"])
 
 
+def _nulls(kind: type) -> dict[str, object]:
+    """Return None for each field that may be None and has no default."""
+    return {
+        name: None
+        for name, each in field_types(kind).items()
+        if get_origin(each) in {Union, UnionType}
+        and NoneType in get_args(each)
+        and name not in _defaults(kind)
+    }
+
+
 class Codecs:
     """Derives the codec of any type of the target. All codecs read the same JSON."""
 
@@ -144,11 +155,12 @@ class Codecs:
         )
 
     def _record(self, kind: type) -> Codec[Any]:
-        """Return the codec of a class. A field with a default may be missing."""
+        """Return the codec of a class. A field that has a default or may be None is optional."""
         codecs = {name: self.of(each) for name, each in field_types(kind).items()}
-        defaults = _defaults(kind)
+        nulls = _nulls(kind)
+        defaults = _defaults(kind) | nulls
         tag: dict[str, Term] = {TAG: kind.__name__} if kind in TAGGED else {}
-        omitted = defaults if self.is_brief else {}
+        omitted = _defaults(kind) if self.is_brief else {}
 
         def encode(value: object) -> Term:
             return tag | {
@@ -170,7 +182,7 @@ class Codecs:
                 if name in given or name not in defaults
             }
             try:
-                return kind(**values)
+                return kind(**(nulls | values))
             except ValueError as error:
                 raise MalformedError(f"{path}: {error}") from None
 
