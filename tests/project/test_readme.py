@@ -62,8 +62,8 @@ def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
 
     assert f"We ran {evidence['run']} of the {len(BUGS)} on" in PAGE_OF_BUGS
     assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in PAGE_OF_BUGS
-    assert f"has {len(HOLES)} holes" in PAGE_OF_BUGS
-    assert f"can run into {reachable} of the {len(HOLES)}" in PAGE_OF_BUGS
+    assert f"lists the {len(BUGS)} bugs" in PAGE_OF_BUGS
+    assert f"make up {reachable} of the {len(BUGS)} bugs" in PAGE_OF_BUGS
     assert f"[{len(REPAIRS)} repairs]" in PAGE_OF_BUGS
 
 
@@ -85,7 +85,8 @@ def test_the_manual_counts_the_holes_that_lose_records() -> None:
     breaches |= {(each.law, each.name) for each in FINDINGS}
     losing = holes_causing({it for it in breaches if it[0] in LOSSES})
 
-    assert f"{len(losing)} of them lost acknowledged records" in PAGE_OF_BUGS
+    assert len(losing) > len(HOLES) / 2
+    assert "more than half of the holes lost acknowledged records" in PAGE_OF_BUGS
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])

@@ -177,7 +177,7 @@ class Sampled(ABC):
         elif not self.is_complete:
             yield f"Sampled: {runs}, and not all that were asked for."
         else:
-            holes = f" outside {counted(len(tally.holes), self.flaw)}" if tally.holes else ""
+            holes = f" outside the {self.flaw}s" if tally.holes else ""
             yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
 
     def as_json(self) -> dict[str, object]:
