@@ -60,47 +60,47 @@ PLACES = {
 
 GROUPS = MappingProxyType(
     {
-        "Learn the protocol": {
-            "explore": "Step through the protocol in a browser, or take a lesson.",
+        "Learn either design": {
+            "explore": "Take a lesson, or step through a protocol in a browser.",
             "explain": "Explain any id: a clause, invariant, hole, defect or scope.",
             "spec": "Read or search the specification.",
-            "findings": "List the holes of the documented protocol.",
-            "assumptions": "Show what breaks if a disk, a network or an operator fails.",
             "site": "Write the specification and the manual as a web site.",
         },
-        "Check a rule": {
-            "check": "Check every invariant in every state of the model.",
+        "Check a change of either": {
+            "check": "Search small clusters and play random runs, for broken invariants.",
             "compare": "Show how two versions of the specification differ.",
-            "prove": "Prove the invariants for every offset and size, with Z3.",
+            "prove": "Prove invariants for every offset and size, with Z3.",
             "simulate": "Play random runs of whole clusters, or walks through one scope.",
             "scopes": "List the scopes that `check` can search, with their sizes.",
         },
         "Test an implementation": {
-            "conform": "Test a frontend in any language, or a running cluster.",
-            "cluster": "Test a frontend in a simulated cluster with random faults.",
+            "conform": "Test a role of the target, or a frontend or cluster of Malachi.",
             "judge": "Judge a case, a recording, a client history or a log.",
-            "run": "Like `judge`, for cases only.",
-            "replay": "Like `judge`, for recordings only.",
+        },
+        "For Malachi only": {
+            "findings": "List the bugs that Malachi has today, the worst first.",
+            "assumptions": "Show what breaks if a disk, a network or an operator fails.",
+            "cluster": "Test a frontend in a simulated cluster with random faults.",
         },
         "For other tools": {
             "graph": "Write the states of a scope as DOT, GraphML or JSON.",
             "schema": "Print the JSON Schema of a file format or an output.",
         },
         "For maintainers": {
-            "defects": "Seed each known bug, and show which invariant catches it.",
+            "defects": "Seed each defect, and show which invariant catches it.",
             "mutants": "Mutate the reference, and check that each mutant is caught.",
             "draw": "Write every generated picture as a file.",
         },
     }
 )
-"""Every command with its one-line description, grouped by purpose for the help text."""
+"""The commands as the help groups and describes them. The aliases of `judge` are left out."""
 COMMON = frozenset(
     {"explore", "explain", "spec", "findings", "check", "compare", "prove"}
     | {"conform", "cluster", "judge"}
 )
 """The commands that `--help` lists. `--help-all` lists the others too."""
 
-COMMANDS = {name: f"{__package__}.{PLACES[name]}" for group in GROUPS.values() for name in group}
+COMMANDS = {name: f"{__package__}.{place}" for name, place in PLACES.items()}
 """The import path of every command, by name."""
 OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 """The commands that may run in a checkout whose model differs from this program's.
@@ -108,9 +108,28 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 `compare` loads the checkout's own rules, and `schema` uses none.
 """
 
+INTRODUCTION = """An executable specification of the Malachi log broker, with a model checker.
+
+\b
+To learn, change or build the target protocol, a new design:
+  malachi-model explore
+  malachi-model check --protocol target
+  malachi-model conform run --role store -- PROGRAM
+
+\b
+To check Malachi as it is, with its documented protocol:
+  malachi-model findings
+  malachi-model conform live --demo
+  malachi-model conform run -- ADAPTER
+
+By default, `check` covers both, and Malachi with its repairs. `prove` and `simulate` need
+--protocol target for the target. Each command has its own --help.
+"""
+
 
 @click.group(
     cls=LazyGroup,
+    help=INTRODUCTION,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.option(
@@ -130,10 +149,7 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
     help="List every command and exit.",
 )
 def cli() -> None:
-    """An executable specification of Malachi's broker frontend, with a model checker.
-
-    Start with `malachi-model check` or `malachi-model explore`. Each command has its own --help.
-    """
+    """Refuse to run in a checkout whose edits this program would ignore."""
     is_free = click.get_current_context().invoked_subcommand in OF_ANY_CHECKOUT
     if not is_free and (edit := ignored_edited_file()):
         raise CommandError(

@@ -57,10 +57,12 @@ def _page_lines() -> Iterator[str]:
 
 
 def _command_contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
-    """Yield the context of a command, and then those of its subcommands."""
+    """Yield the context of a command, and then those of its subcommands; none for an alias."""
     assert isinstance(parent.command, click.Group)
     command = parent.command.get_command(parent, name)
     assert command is not None
+    if command.hidden:
+        return
     context = click.Context(command, parent, name)
     yield context
     for inner in command.list_commands(context) if isinstance(command, click.Group) else ():
@@ -71,9 +73,6 @@ def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]
     """Yield the manual's section on a command, with a link in place of the `shared` options."""
     command, name = context.command, context.command_path.removeprefix(f"{PROGRAM} ")
     yield f"### {name}\n"
-    if " " in name and cli.get_command(context, context.info_name or "") is command:
-        yield f"Another name for [`{context.info_name}`](#{context.info_name}).\n"
-        return
     usage = " ".join([name, *command.collect_usage_pieces(context)[1:]])
     paragraphs = inspect.cleandoc(command.help or "").split("\n\n")
     said = " ".join(each for each in paragraphs if not each.startswith("Exit codes:"))

@@ -31,7 +31,7 @@ SHOWN = 20
 EXITS = {"as expected": Exit.OK, "undecided": Exit.UNDETERMINED}
 
 
-@click.command("run")
+@click.command("run", hidden=True)
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
 @click.option("--story", "is_told", is_flag=True, help="Show each step and what it changed.")
 @click.option(

@@ -85,7 +85,7 @@ from malachi_model.checker.support.wording import counted, unknown
     help="With --protocol target, count the runs that reach each race, and those in which service"
     " is due.",
 )
-@options.protocol_name_options
+@options.protocol_name_options()
 @options.sharing_options()
 @options.format_option
 def simulate_command(

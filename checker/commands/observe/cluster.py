@@ -231,7 +231,7 @@ class ClusterOptions:
     most=10**9,
     said="The maximum error of the clocks in the event log.",
 )
-@options.repair_options
+@options.repair_options("use `simulate --protocol target` or `conform run --role`")
 @options.sharing_options(
     "Split the seeds into N ranges, which run independently. By default a range has up to"
     f" {RANGE:,} seeds, and each shard gets at least one."

@@ -136,7 +136,7 @@ class FileGroup:
     is_flag=True,
     help="Event logs: do not fail on lost records if every event follows the specification.",
 )
-@repair_options
+@repair_options("leave the option out: a case names its protocol")
 @click.option(
     "--recorder",
     is_flag=True,
@@ -157,6 +157,8 @@ def judge(
 
     Event logs are merged by time and judged as one run, and so are Kafka's logs. Each other kind
     gets its own report, and the exit code is the most severe one.
+
+    The aliases `run`, `replay` and `conform history` take only cases, recordings and histories.
     """
     if recorder:
         parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))

@@ -62,7 +62,7 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     help="Save each difference in this folder, as cases for `judge`.",
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
-@options.repair_options
+@options.repair_options("leave the option out: its scopes are compared if its code differs")
 @format_option_for(
     "text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request."
 )
