@@ -39,8 +39,9 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
     if scope.script is not None and scope.script.steps:
         return f"The run{which} has {count}{source and f', shrunk from one in {source}'}:"
     # A script has acts that do not matter, and the run to a progress goal is only a short one.
-    is_progress = any(each.name == trace.law.name for each in scope.build().progress)
-    is_shortest = not (scope.script or scope.again or is_progress)
+    model = scope.build()
+    is_progress = any(each.name == trace.law.name for each in model.progress)
+    is_shortest = not (scope.script or scope.again or is_progress or model.reduced_search)
     return f"The {'shortest ' * is_shortest}run{which} has {count}, in {scope.name}:"
 
 

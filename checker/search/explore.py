@@ -4,6 +4,7 @@ A small model is searched in plain Python with nothing to compile. A search that
 PLAIN_STATES continues in machine code; verdict, counts and traces are the same.
 """
 
+import gc
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -134,6 +135,12 @@ def search_failed_run(
 
 def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
     """Search a model with the engine that suits it. The search's data is freed on return."""
+    if model.reduced_search is not None:
+        if options.warn is not None and (options.checkpoint or options.spill):
+            options.warn(f"{model.name} is searched in memory, and leaves no checkpoint")
+        reduced: Report = model.reduced_search(model, replace(limits, memory=options.memory))
+        gc.collect(0)  # its tables have cycles, and the caller may keep the collector paused
+        return reduced
     is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
     if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
         own = model.own_search(model, limits)

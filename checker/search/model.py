@@ -287,3 +287,9 @@ class Model:
     It takes the model and the limits, and returns a search whose `run` gives the same report as the
     plain search. It returns None if the model was changed so that this search does not apply.
     """
+    reduced_search: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
+    """The search of a model that has too many states to visit each. It replaces every engine.
+
+    It takes the model and the limits, and returns the report. Its counts are its own, and its
+    counterexample need not be a shortest one.
+    """

@@ -154,6 +154,12 @@ class Report:
     """For each known hole of the protocol, in how many steps it broke an invariant of harm."""
     missed_goals: tuple[str, ...] = ()
     """The unreached goals that leave the search undecided. Its scope says which, not the search."""
+    has_given_up: bool = False
+    """Whether `stopped_by` names something in the model, so that a new search would end alike."""
+    notes: tuple[str, ...] = ()
+    """What a reduced search has assumed or sampled, and how it has checked that."""
+    known_faults: tuple[str, ...] = ()
+    """The known faults of the protocol that have made a sampled state a dead end."""
 
     @property
     def but_for(self) -> tuple[str, ...]:

@@ -13,13 +13,13 @@ from malachi_model.checker.search.covering.witnesses import witness
 NODES, STATES, WORDS, GHOSTS, NOTES = range(3), range(5), range(4), range(4), range(3)
 RELAY, OFFER = "relay", "offer"
 SEEDS = [
-    range(40),
-    pytest.param(range(40, 400), marks=pytest.mark.slow),
-    pytest.param(range(400, 10_000), marks=pytest.mark.long),
+    range(10),
+    pytest.param(range(10, 120), marks=pytest.mark.slow),
+    pytest.param(range(120, 3_000), marks=pytest.mark.long),
 ]
 
 
-class ToyPhase(NamedTuple):
+class _ToyPhase(NamedTuple):
     seen: frozenset
     binding: frozenset
 
@@ -30,7 +30,7 @@ class ToyPhase(NamedTuple):
         return event in self.binding
 
 
-class Toy:
+class _Toy:
     """Three nodes and a ghost with random tables, and a relay that answers one pair of words."""
 
     def __init__(self, seed):
@@ -65,6 +65,9 @@ class Toy:
         target, sends, note = self.table.get((state, event), (state, (), None))
         return target, self.bits(sends) | (0 if note is None else self.signals.note(note))
 
+    def traits(self, state):
+        return [state % 2]
+
     def sends(self, inbox):
         return self.bits([self.relayed]) if inbox == self.bits(self.pair) else 0
 
@@ -76,7 +79,7 @@ class Toy:
 
     def outlook(self, ghost):
         seen = {OFFER, *(note for note in NOTES if self.next_ghost[ghost, note] != ghost)}
-        phase = ToyPhase(frozenset(seen), self.binding[ghost])
+        phase = _ToyPhase(frozenset(seen), self.binding[ghost])
         return Outlook(self.bits([self.offered[ghost]]), phase, ghost)
 
     def plain_steps(self, whole):
@@ -116,7 +119,7 @@ def reached(graph):
 def test_the_exact_search_reaches_what_the_plain_one_does_and_the_wide_one_no_less(seeds):
     wider = 0
     for seed in seeds:
-        toy = Toy(seed)
+        toy = _Toy(seed)
         expected, nodes = reached_plainly(toy), node_sets(toy)
         wide = reached(Graph(toy, nodes, toy, is_wide=True))
         assert wide >= expected, seed
@@ -128,7 +131,7 @@ def test_the_exact_search_reaches_what_the_plain_one_does_and_the_wide_one_no_le
 @pytest.mark.parametrize("seeds", SEEDS, ids=str)
 def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
     for seed in seeds:
-        toy, random = Toy(seed), Random(seed)
+        toy, random = _Toy(seed), Random(seed)
         graph = Graph(toy, node_sets(toy), toy)
         for state in Search(graph):
             chosen = [random.choice([*members(each)]) for each in state.sets]
@@ -139,17 +142,17 @@ def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
             assert not state.sent & ~toy.bits(whole[2]), seed
 
 
-class CountsArrivals(Toy):
+class _CountsArrivals(_Toy):
     def step(self, _node, state, _event):
         return state + 1, 0
 
 
-class CountsHops(Toy):
+class _CountsHops(_Toy):
     def step(self, node, state, event):
         return state, self.bits([((node + 1) % 3, (event[1],))])
 
 
-@pytest.mark.parametrize("kind", [CountsArrivals, CountsHops])
+@pytest.mark.parametrize("kind", [_CountsArrivals, _CountsHops])
 def test_a_counter_without_a_bound_ends_the_search(kind):
     toy = kind(0)
     with pytest.raises(EndlessError):

@@ -172,9 +172,13 @@ def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def bound_lines(report: Report) -> Iterator[str]:
-    """Yield a line for each bound of the scope, which says whether the bound prevented any step."""
+    """Yield a line for each bound of the scope, which says whether the bound prevented any step.
+
+    A reduced search adds what it has assumed or sampled.
+    """
     for bound in report.bounds:
         yield f"{bound.felt:<10} the bound {bound.name}: {bound.text}"
+    yield from (f"{'checked':<10} {note}" for note in report.notes)
 
 
 def as_json(scope: Scope, report: Report) -> dict[str, object]:
@@ -202,6 +206,10 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         content["changed"] = True
     if report.known:
         content["holes"] = dict(report.known)
+    if report.notes:
+        content["notes"] = list(report.notes)
+    if report.known_faults:
+        content["known_faults"] = list(report.known_faults)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:

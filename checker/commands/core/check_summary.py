@@ -87,8 +87,19 @@ def protocol_lines(
         yield names_line("The repaired protocol still has holes: ", [each.name for each in left])
     elif repaired:
         yield "The repaired protocol, which closes the known holes, breaks no invariant."
-    if any(scope.is_target for scope, _ in searched):
+    yield from _target_lines([each for each in searched if each[0].is_target])
+
+
+def _target_lines(searched: Searched) -> Iterator[str]:
+    if known := sorted({name for _, report in searched for name in report.known_faults}):
+        yield "The target protocol, a new design, breaks no invariant of safety."
+        yield names_line("It fails to serve only at its known faults: ", known)
+    elif searched:
         yield "The target protocol, a new design, breaks no invariant."
+    generated = [report.states for scope, report in searched if scope.is_generated]
+    if len(generated) > 1:
+        states = counted(sum(generated), "state")
+        yield f"{len(generated)} of its scopes are generated, and cut no link: {states}."
 
 
 def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:

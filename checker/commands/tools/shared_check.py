@@ -110,7 +110,7 @@ class RecordSearch:
 
         job = next(each.job for each in expected_records() if each.name == self.name)
         report = job.search(job.build())
-        return report if report.stopped_by is None else None
+        return report if report.stopped_by is None or report.has_given_up else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,26 @@ class Bounds:
     goals: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """For each goal, the conditions that some state has to meet all at once."""
 
+    most_segments: int | tuple[int, ...] | None = None
+    """How many segments a range may ever get: one number for all, or one each for r0, r1 and on."""
+    most_moves: int = 0
+    """How often, in all, a replica of the listed segments may have been replaced."""
+    most_states: int | None = None
+    """After so many states, the covering search gives up."""
+    service_samples: int = 0
+    """From how many of its states service is demanded."""
+
+    @property
+    def is_uncut(self) -> bool:
+        """Whether the scope is for the covering search, which needs no link to be cut."""
+        return self.most_segments is not None
+
+    def segments_for(self, range_number: int) -> int:
+        """Return how many segments a range of an uncut scope may get."""
+        if isinstance(self.most_segments, int):
+            return self.most_segments
+        return dict(enumerate(self.most_segments or ())).get(range_number, 0)
+
 
 class LineError(ValueError):
     """A line of a scope is not understood, or cannot happen."""

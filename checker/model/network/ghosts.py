@@ -47,6 +47,8 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, SegmentId, TopicName, VnodeId
 
 FACTS, CALLS = "facts", "calls"
+FAULTS = "faults"
+"""The variable with the indices of the faults that have happened."""
 NOW = 0
 """The time on every clock. Segments roll and expire by their size in a scope."""
 
@@ -181,6 +183,11 @@ class Judges:
     def in_step(self, _step: Step | None, before: Parts, after: Parts) -> Harms:
         """Return the harms of the answers that are sent between two states."""
         return self._of_answers(before[FACTS], before[CALLS], after[CALLS])
+
+    def in_ghosts(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
+        """Return the harms of a step that show without the stores."""
+        answers = {} if after[1] is before[1] else self._judge_answers(*before, after[1])
+        return {**answers, **self._judge_changes(*after)}
 
     def unserved(self, facts: Facts, calls: Calls) -> str | None:
         """Say which request has not succeeded so far, or return None."""

@@ -26,6 +26,18 @@ class Condition(NamedTuple):
     holds: Callable[..., bool]
 
 
+class AllOf(NamedTuple):
+    """The predicate that some conditions hold at once."""
+
+    conditions: tuple[Condition, ...]
+    reads: tuple[str, ...]
+
+    def __call__(self, *values: object) -> bool:
+        """Whether they hold on these values of `reads`."""
+        state = dict(zip(self.reads, values, strict=True))
+        return all(holds(*(state[name] for name in names)) for names, holds in self.conditions)
+
+
 def goal_of(
     name: str, lines: Sequence[str], reader: Reader, judges: Judges, initial: Parts
 ) -> Goal:
@@ -37,12 +49,14 @@ def goal_of(
         if not all(each in initial for each in condition.reads):
             raise LineError(line, "names a link on which no message can arrive")
     reads = tuple(dict.fromkeys(each for condition in conditions for each in condition.reads))
-    return Goal(name, reads, partial(_are_met, conditions, reads))
+    return Goal(name, reads, AllOf(tuple(conditions), reads))
 
 
-def _are_met(conditions: Sequence[Condition], reads: Sequence[str], *values: object) -> bool:
-    state = dict(zip(reads, values, strict=True))
-    return all(holds(*(state[name] for name in names)) for names, holds in conditions)
+def conditions_of(goal: Goal) -> tuple[Condition, ...]:
+    """Return the conditions that make up a goal."""
+    if isinstance(goal.reached, AllOf):
+        return goal.reached.conditions
+    return (Condition(goal.reads, goal.reached),)
 
 
 def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: PLR0911 - one case for each kind

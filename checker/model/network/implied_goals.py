@@ -1,6 +1,6 @@
-"""The goals that the lines of a user's scope imply: what they ask for has to happen in some run.
+"""The goals that the lines of a scope imply: what they ask for has to happen in some run.
 
-A listed scope needs none, because its recorded size shows when a part of it stops happening.
+A scope with a recorded size needs none, because that shows when a part of it stops happening.
 """
 
 from collections.abc import Iterator, Sequence

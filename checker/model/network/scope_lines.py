@@ -14,6 +14,7 @@ from malachi_model.checker.model.network.actions import (
     Fire,
     LoseDisk,
     Restart,
+    Stop,
 )
 from malachi_model.checker.model.network.bounds import Bounds, LineError
 from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles, first_nodes
@@ -122,7 +123,7 @@ class Reader:
         self.nodes = tuple(first_nodes(layout))
         self.numbers: dict[Address, int] = {}
 
-    def action(self, line: str) -> Action:
+    def action(self, line: str) -> Action:  # noqa: PLR0911 - one case for each action
         """Return the action that a line describes."""
         brokers = self.layout.brokers
         match line.split():
@@ -140,6 +141,8 @@ class Reader:
                 return Restart(self.require(line, node, self.nodes))
             case [broker, "loses", "its", "disk"]:
                 return LoseDisk(Broker(self.require(line, broker, brokers)))
+            case [broker, "dies"]:
+                return Stop(self.require(line, broker, brokers), is_final=True)
             case [broker, "finds", segment, "damaged"]:
                 broker = self.require(line, broker, brokers)
                 return DamageCopy(Broker(broker), segment_id(line, segment))
@@ -147,7 +150,8 @@ class Reader:
                 raise LineError(
                     line,
                     "is no action: write `p1 asks f1 to ...`, `c1 ticks`, `c1 ticks and suspects"
-                    " b1`, `f1 restarts`, `b1 loses its disk` or `b1 finds t/r0/s0 damaged`",
+                    " b1`, `f1 restarts`, `b1 loses its disk`, `b1 dies` or `b1 finds t/r0/s0"
+                    " damaged`",
                 )
 
     def pattern(self, text: str) -> Pattern:

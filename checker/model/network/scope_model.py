@@ -11,11 +11,13 @@ from malachi_model.checker.model.network.actions import (
     Fire,
     LoseDisk,
     Restart,
+    Stop,
 )
 from malachi_model.checker.model.network.bounds import Bounds, LineError
 from malachi_model.checker.model.network.ghosts import (
     CALLS,
     FACTS,
+    FAULTS,
     SAFETY,
     Calls,
     Facts,
@@ -32,7 +34,9 @@ from malachi_model.checker.model.network.links import (
     Source,
     Wiring,
     arrivals,
+    dead,
     link_name,
+    passed_bound,
     steps_of,
     with_messages,
 )
@@ -50,12 +54,10 @@ from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.service_invariants import (
     every_valid_request_succeeds,
 )
+from malachi_model.checker.model.network.uncut.searching import search_uncut
 from malachi_model.checker.search.model import Goal, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request
 from malachi_model.reference.target.values import Address
-
-FAULTS = "faults"
-"""The variable with the faults that have happened."""
 
 
 def build_model(
@@ -68,12 +70,15 @@ def build_model(
 ) -> Model:
     """Return the model of a scope. Raises LineError for a line that is wrong.
 
-    A user's own scope also has the goals that its lines imply.
+    A user's own scope and an uncut one have no recorded size, and get the goals that their lines
+    imply.
     """
     scope = TargetScope(bounds, roles, invariants)
     model = scope.model(name)
-    if is_own and not scope.first.breaches:
-        return replace(model, goals=(*model.goals, *scope.implied_goals()))
+    if (is_own or bounds.is_uncut) and not scope.first.breaches:
+        model = replace(model, goals=(*model.goals, *scope.implied_goals()))
+    if bounds.is_uncut and not scope.first.breaches:
+        model = replace(model, reduced_search=partial(search_uncut, scope))
     return model
 
 
@@ -93,8 +98,29 @@ class TargetScope:
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
         self.wiring = Wiring(
-            roles, self.judges, first, peers, lost, bounds.repeats, is_fair=bounds.must_succeed
+            roles, self.judges, first, peers, lost, bounds, is_fair=bounds.must_succeed
         )
+        ticking = {tick.node for tick in self.ticks}
+        self.free = [it for it in self.layout.coordinators if bounds.is_uncut and it not in ticking]
+        """The coordinators that tick and restart any number of times."""
+        self.nodes = dict(self.first.network.nodes)
+        self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
+        self._check_uncut_lines()
+
+    def _check_uncut_lines(self) -> None:
+        for node in self.nodes.values():
+            if bound := passed_bound(self.bounds, node):
+                raise LineError(bound, "is too low for what `first` has done: raise it")
+        conditions = [line for lines in self.bounds.goals.values() for line in lines]
+        for line in (*self.bounds.faults, *conditions):
+            if "->" not in line and not {*line.split()[:1]}.isdisjoint(self.free):
+                reason = "is about a coordinator that ticks and restarts freely: list its `ticks`"
+                raise LineError(line, reason)
+
+    def free_ticks(self, coordinator: Address) -> list[Fire]:
+        """Return the ticks of a free coordinator: it suspects no broker, or any one."""
+        suspicions = [frozenset({broker}) for broker in self.layout.brokers]
+        return [Fire(coordinator, each) for each in (frozenset(), *suspicions)]
 
     def _read(self, lines: Sequence[str], kind: Any, word: str) -> list[Any]:  # noqa: ANN401 - a class, or a union
         actions = [self.reader.action(line) for line in lines]
@@ -111,7 +137,7 @@ class TargetScope:
         initial, nodes = self._initial(), self.first.network.nodes
         steps = tuple(
             step
-            for node, source in self._sources()
+            for node, source in self.sources()
             for step in steps_of(self.wiring, node, nodes[node], source)
         )
         rule_names = frozenset(step.rule_name for step in steps)
@@ -126,7 +152,7 @@ class TargetScope:
                 goal_of(goal, lines, self.reader, self.judges, initial)
                 for goal, lines in self.bounds.goals.items()
             ),
-            bounds=_in_words(self.bounds),
+            bounds=_in_words(self.bounds, self.free),
             expected_dead=frozenset() if self.requests or waiting else frozenset({"answer"}),
             progress=self._service(),
             fair=rule_names - {"fault"} if self.bounds.must_succeed else frozenset(),
@@ -150,7 +176,8 @@ class TargetScope:
             name = link_name(sender, to)
             if name in links and not any_matches(wiring.lost, sender, to, kind):
                 links[name] = with_messages(links[name], [message], is_fair=wiring.is_fair)
-        initial: dict[str, Hashable] = {**network.nodes, **links}
+        initial: dict[str, Hashable] = {**self.nodes, **links}
+        initial |= {_ticks_name(name): 0 for name in self.free}
         initial |= {_ticks_name(tick.node): 0 for tick in self.ticks}
         initial |= {FAULTS: frozenset()} if self.faults else {}
         initial[FACTS], initial[CALLS] = ghosts_of(self.first.truth)
@@ -161,7 +188,7 @@ class TargetScope:
         in_flight = self.first.network.in_flight
         return sorted({each[:2] for each in in_flight if each.kind == Request.__name__})
 
-    def _sources(self) -> Iterator[tuple[Address, Source]]:
+    def sources(self) -> Iterator[tuple[Address, Source]]:
         """Yield each node with each variable that offers it events."""
         for client, frontend in dict.fromkeys(
             (a.request.client, a.frontend) for a in self.requests
@@ -176,6 +203,9 @@ class TargetScope:
             yield to, Source(name, "deliver", name, offers)
         for node in dict.fromkeys(tick.node for tick in self.ticks):
             offers = partial(_next_tick, [tick for tick in self.ticks if tick.node == node])
+            yield node, Source(f"{node} ticks", "tick", _ticks_name(node), offers)
+        for node in self.free:
+            offers = partial(_any_of, [*self.free_ticks(node), Restart(node)])
             yield node, Source(f"{node} ticks", "tick", _ticks_name(node), offers)
         for node in dict.fromkeys(map(_victim, self.faults)):
             yield node, Source(f"{node} fails", "fault", FAULTS, partial(self._next_faults, node))
@@ -220,7 +250,7 @@ def _ticks_name(node: Address) -> str:
 
 
 def _victim(fault: Fault) -> Address:
-    return fault.node if isinstance(fault, Restart) else fault.broker
+    return fault.node if isinstance(fault, Restart | Stop) else fault.broker
 
 
 def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterator[Offer]:
@@ -237,14 +267,23 @@ def _next_tick(own: Sequence[Fire], count: int) -> Iterator[Offer]:
     return (Offer(tick, count + 1) for tick in own[count : count + 1])
 
 
-def _in_words(bounds: Bounds) -> dict[str, str]:
+def _any_of(happenings: Sequence[Fire | Restart], count: int) -> Iterator[Offer]:
+    return (Offer(each, count) for each in happenings)
+
+
+def _in_words(bounds: Bounds, free: Sequence[Address]) -> dict[str, str]:
     """Describe each bound of a scope."""
     faults = f"at most {bounds.most_faults} of: {', '.join(bounds.faults)}"
     how_often = "any number of times" if bounds.repeats else "at most once"
     never = f"; never: {', '.join(bounds.lost)}" if bounds.lost else ""
-    return {
+    endless = [f"{name} ticks and restarts freely, and may suspect any one broker" for name in free]
+    words = {
         "requests": ", ".join(bounds.requests) or "none",
-        "ticks": ", ".join(bounds.ticks) or "none",
+        "ticks": ", ".join([*bounds.ticks, *endless]) or "none",
         "faults": faults if bounds.faults else "none",
         "messages": f"each arrives {how_often}, in any order{never}",
     }
+    if bounds.is_uncut:
+        words["most_segments"] = f"segments for each range: {bounds.most_segments}"
+        words["most_moves"] = f"replaced replicas: {bounds.most_moves}"
+    return words

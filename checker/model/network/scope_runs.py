@@ -1,7 +1,8 @@
 """Turns a counterexample of a target scope into a run of actions, and a failed run into a model."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.network import wording
@@ -9,7 +10,7 @@ from malachi_model.checker.model.network.actions import Action, Ask, Deliver
 from malachi_model.checker.model.network.ghosts import CALLS, FACTS, Facts, title_of
 from malachi_model.checker.model.network.links import Arrival, Happening, NodeRule, Wiring
 from malachi_model.checker.model.network.player import BreachError, Player
-from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.random_runs import Run, serve_after
 from malachi_model.checker.model.network.statements import invariant_named
 from malachi_model.checker.model.network.truth import segment_name
 from malachi_model.checker.search.model import Law, Model, Outcome, Parts, Step
@@ -19,6 +20,8 @@ from malachi_model.spec.vocabulary import SegmentId
 
 PLAYED = "steps played"
 """The only variable of a model that has one run."""
+THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
+"""The remark of a counterexample that leads to a dead end."""
 
 
 class FailedRunRule:
@@ -52,12 +55,28 @@ def run_of(model: Model, trace: Trace) -> Run:
     rule = model.steps[0].rule
     if isinstance(rule, FailedRunRule):
         return rule.run
-    wiring = _wiring_of(model)
+    run = played(_wiring_of(model), _happenings(model, trace))
+    return served(run) if trace.remark == THEN_SERVICE else run
+
+
+def served(run: Run) -> Run:
+    """Play a run again, end its faults, and demand service. Healing needs a coordinator."""
+    network = run.player.network
+    layout = replace(network.layout, coordinators=network.layout.coordinators or ("c1",))
+    return serve_after(layout, [each.action for each in run.player.played], network.roles)
+
+
+def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
+    """Play a scope's first run and then these happenings, up to the first breach."""
+    left = list(happenings)
     player = Player(wiring.judges.layout, wiring.roles)
     with suppress(BreachError):
         for action in wiring.first:
             player.do(action)
-        for happening in _happenings(model, trace):
+        while left:
+            happening = left.pop(0)
+            if wiring.bounds.is_uncut and isinstance(happening, Arrival):
+                happening = happening._replace(is_repeated=happening in left)
             if isinstance(happening, Ask):
                 player.do(Deliver(player.do(happening).sent[0].id))
             else:
@@ -93,9 +112,8 @@ def _action_for(happening: Happening, player: Player) -> Action:
 
 def harm_of(model: Model, trace: Trace) -> str:
     """Say in words what breaks the invariant at the end of a counterexample."""
-    rule = model.steps[0].rule
-    if isinstance(rule, FailedRunRule):
-        return dict(rule.run.player.breaches)[trace.law.name]
+    if isinstance(model.steps[0].rule, FailedRunRule) or trace.remark == THEN_SERVICE:
+        return dict(run_of(model, trace).player.breaches)[trace.law.name]
     judges = _wiring_of(model).judges
     states: list[Mapping[str, Any]] = [trace.initial, *(move.parts for move in trace.moves)]
     before, last = states[-2:] if trace.moves else states * 2

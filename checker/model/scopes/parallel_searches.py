@@ -161,7 +161,7 @@ class Searches(ExitStack):
             return how(job.build()), None
         verdicts.clear_memos()
         report = how(job.build())
-        if key is None or report.stopped_by is not None:
+        if key is None or (report.stopped_by is not None and not report.has_given_up):
             return report, verdicts.why_uncacheable()
         verdicts.note_calls(job.batch)
         return report, verdicts.write(key, report)
@@ -183,7 +183,7 @@ class Searches(ExitStack):
 
         Cached results come first. Then searches and samples take turns, and the searches that are
         known not to run an edited function come last. A search that is stopped is left out,
-        unless its own `max_states` stopped it.
+        unless its own `max_states` stopped it, or it has given up.
         """
         with making_lasting_objects():
             stored = [*map(self.cached_report, jobs), *map(self._cached_tally, samples)]
@@ -206,7 +206,11 @@ class Searches(ExitStack):
         with collector_paused():
             for at, (result, reason) in map_in_workers(call, tasks, workers, batches):
                 self._warn_uncached(reason)
-                if at >= len(jobs) or result.stopped_by in {None, "max_states"}:
+                if (
+                    at >= len(jobs)
+                    or result.stopped_by in {None, "max_states"}
+                    or result.has_given_up
+                ):
                     yield at, result
 
 

@@ -11,6 +11,7 @@ from malachi_model.checker.model.cluster.settings import CHOICES, UNRELIABLE, Sc
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
 from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.scopes.generated_scopes import generated_entries
 from malachi_model.checker.model.scopes.scope_types import Level, Size
 from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml
 from malachi_model.checker.support.wording import DataFileError, unknown
@@ -57,6 +58,10 @@ BOUNDS_OF_A_NETWORK = {
     "patience": (1, 999_999),
     "timeout": (1, 999_999),
     "most_faults": (0, 999),
+    "most_segments": (0, 9),
+    "most_moves": (0, 9),
+    "most_states": (1, 999_999_999),
+    "service_samples": (0, 999_999),
 }
 BOUNDS_OF_A_WORLD = {
     "segments": (1, 99),
@@ -110,6 +115,8 @@ Where the sample is a tuple, the setting may have the type of any of its items.
 OF_A_NETWORK: Table = {
     **{each.name: [""] if each.default == () else each.default for each in fields(Bounds)},
     "retention_max_bytes": 0,
+    "most_segments": (0, [0]),
+    "most_states": 0,
     "goals": {},
     "like": "",
 }
@@ -133,7 +140,7 @@ def _path_of(file: str) -> Path:
 
 
 def read_entries() -> Mapping[str, Table]:
-    """Read and validate the table of each scope in `scopes.toml`.
+    """Read and validate the table of each scope in `scopes.toml`, and of each generated one.
 
     A scope's script (its list of client and cluster actions) is parsed only later, when its model
     is built.
@@ -142,7 +149,12 @@ def read_entries() -> Mapping[str, Table]:
     for name, entry in entries.items():
         for word, reason in mistakes_in(entry):
             raise error_at(name, word, reason)
-    return entries
+    file = str(Path(__file__).resolve().with_name("generated.toml"))
+    generated = generated_entries(read_entries_of(file))
+    for name, entry in generated.items():
+        for word, reason in _network_mistakes(entry):
+            raise error_at(name, word, reason, file)
+    return {**entries, **generated}
 
 
 def read_entries_of(file: str) -> Mapping[str, Table]:
@@ -255,7 +267,20 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
         raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
     if own.get("most_faults") and not bounds.faults:
         raise error_at(name, "most_faults", "no fault can happen: list some in `faults`")
+    for key, reason in _uncut_conflicts(bounds, own):
+        raise error_at(name, key, reason)
     return table
+
+
+def _uncut_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
+    if not bounds.is_uncut:
+        for key in ("most_moves", "most_states", "service_samples"):
+            if key in own:
+                yield key, f"`{key}` is for the covering search: set `most_segments` and `repeats`"
+    elif not bounds.repeats:
+        yield "most_segments", "`most_segments` chooses the covering search: set `repeats = true`"
+    elif bounds.must_succeed:
+        yield "must_succeed", "the covering search has `service_samples`, and no `must_succeed`"
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:

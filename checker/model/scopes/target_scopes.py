@@ -20,6 +20,8 @@ def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
         show=_format_state,
         is_target=True,
         first=bounds.first,
+        is_uncut=bounds.is_uncut,
+        is_generated="is_generated" in entries[name],
     )
 
 

@@ -58,7 +58,7 @@ class NodeSets:
         self.watch = watch
         """Is called now and then, and may raise to end the search."""
         self.states: list[Any] = [system.first_states[name]]
-        self.calls = 0
+        self.calls = self.lookups = self.misses = 0
         self._numbers = {self.states[0]: 0}
         self.emitted: Bits = 0
         """The union of the labels of its steps so far."""
@@ -67,6 +67,21 @@ class NodeSets:
         self._all_steps: dict[tuple[Bits, Bits], Steps] = {}
         self._settled: dict[tuple[Bits, Bits, Bits], Settled] = {}
         self._inboxes: dict[Bits, tuple[int, ...]] = {}
+        self._traits: dict[int, frozenset[Hashable]] = {}
+        self._outlines: dict[Bits, int] = {}
+        self._outline_numbers: dict[frozenset[Hashable], int] = {}
+
+    def outline(self, states: Bits) -> int:
+        """Number a set by the traits that any of its states has."""
+        if states not in self._outlines:
+            traits: set[Hashable] = set()
+            for state in members(states):
+                if state not in self._traits:
+                    self._traits[state] = frozenset(self.system.traits(self.states[state]))
+                traits |= self._traits[state]
+            numbers = self._outline_numbers
+            self._outlines[states] = numbers.setdefault(frozenset(traits), len(numbers))
+        return self._outlines[states]
 
     def step(self, state: int, event: int) -> tuple[int, Bits]:
         """Return the state after an event, and the label of that step."""
@@ -85,7 +100,9 @@ class NodeSets:
     def settle(self, states: Bits, inbox: Bits, sent: Bits, attention: Attention) -> Settled:
         """Take all quiet steps, and all moves after which the node can still be in each state."""
         found = self._settled.get((states, inbox, attention.loud() & self.emitted & ~sent))
+        self.lookups += 1
         if found is None:
+            self.misses += 1
             found = self._settle(states, inbox, sent, attention)
             # The steps may have brought new signals, which belong in the key.
             self._settled[states, inbox, attention.loud() & self.emitted & ~sent] = found

@@ -11,11 +11,13 @@ from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
 from operator import or_
-from random import Random
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.search.covering.node_sets import Attention, NodeSets
 from malachi_model.checker.search.covering.system import Bits, Ghosts, Phase, System
+
+if TYPE_CHECKING:
+    from random import Random
 
 
 class Move(NamedTuple):
@@ -37,6 +39,8 @@ class State:
     parent: "State | None" = None
     move: Move | None = None
     depth: int = 0
+    past: Bits = 1
+    """The ghosts on the way to it, and to the states that were joined with it."""
     is_covered: bool = False
 
     def path(self) -> list["State"]:
@@ -102,7 +106,8 @@ class Graph:
         note = label & self.system.signals.notes
         ghost = self.ghosts.after(state.ghost, note.bit_length() - 1) if note else state.ghost
         sets = (*state.sets[:place], targets, *state.sets[place + 1 :])
-        return State(ghost, state.sent | label ^ note, sets, state, move, state.depth + 1)
+        sent, past = state.sent | label & ~note, state.past | 1 << ghost
+        return State(ghost, sent, sets, state, move, state.depth + 1, past)
 
     def settle(self, state: State, turns: list[Turn] | None = None) -> State:
         """Let the nodes settle in turn, until none has news. This changes `state`."""
@@ -131,7 +136,7 @@ class Graph:
         state.sent, state.sets = sent, tuple(sets)
         return state
 
-    def random_path(self, random: Random, most_moves: int) -> list[State]:
+    def random_path(self, random: "Random", most_moves: int) -> list[State]:
         """Return the states of one run of random moves."""
         state = self.settle(self.first())
         while state.depth < most_moves and (moves := self.moves(state)):
@@ -142,15 +147,16 @@ class Graph:
 class Search:
     """Visits states until each state of a graph is covered by a visited one.
 
-    With `along`, it keeps to these ghosts, and tries to get to the last of them first.
+    With `along`, it keeps to these ghosts, and takes the highest ranks first.
     """
 
-    def __init__(self, graph: Graph, along: Sequence[int] | None = None) -> None:
+    def __init__(self, graph: Graph, along: Bits | None = None) -> None:
         self.graph = graph
         self.states = self.transitions = self.depth = 0
-        self.queue: list[tuple[int, int, State]] = []
-        self._along = None if along is None else {ghost: at for at, ghost in enumerate(along)}
+        self.queue: list[tuple[int, int, int, State]] = []
+        self._along = along
         self._kept: defaultdict[int, list[State]] = defaultdict(list)
+        self._by_outline: dict[Hashable, State] = {}
         self._order = count()
 
     def __iter__(self) -> Iterator[State]:
@@ -167,7 +173,7 @@ class Search:
             for move in graph.moves(state):
                 self.transitions += 1
                 after = graph.after(state, move)
-                if self._along is None or after.ghost in self._along:
+                if self._along is None or self._along >> after.ghost & 1:
                     self._add(after)
 
     def _add(self, state: State) -> None:
@@ -175,17 +181,33 @@ class Search:
         for other in reversed(kept):
             if other.sent & sent == sent and _are_within(state.sets, other.sets):
                 return
-        sent = self.graph.settle(state).sent
+        self.graph.settle(state)
+        if self.graph.is_wide:
+            self._join(state)
+        sent = state.sent
         for other in [each for each in kept if each.sent | sent == sent]:
             if _are_within(other.sets, state.sets):
                 other.is_covered = True
                 kept.remove(other)
         kept.append(state)
-        if self._along is None:
-            rank = self.graph.ghosts.outlook(state.ghost).rank
-        else:
-            rank = -self._along[state.ghost]
-        heappush(self.queue, (rank, next(self._order), state))
+        rank = self.graph.ghosts.outlook(state.ghost).rank
+        binding = sent & self.graph.context(state.ghost)[1].loud()
+        order = rank if self._along is None else -rank, binding.bit_count(), next(self._order)
+        heappush(self.queue, (*order, state))
+
+    def _join(self, state: State) -> None:
+        """Let a state also cover the last one with the same binding messages and traits."""
+        graph = self.graph
+        binding = state.sent & graph.context(state.ghost)[1].loud()
+        outline = state.ghost, binding, *map(NodeSets.outline, graph.nodes, state.sets)
+        other = self._by_outline.get(outline)
+        self._by_outline[outline] = state
+        if other is not None:
+            joined = state.sent | other.sent, tuple(map(or_, state.sets, other.sets))
+            if joined != (state.sent, state.sets):
+                state.sent, state.sets = joined
+                state.past |= other.past
+                graph.settle(state)
 
 
 def _are_within(smaller: tuple[Bits, ...], larger: tuple[Bits, ...]) -> bool:

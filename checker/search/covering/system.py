@@ -5,7 +5,7 @@ A *ghost* is what the judges remember. No node reads it, and a step changes it b
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 Bits = int
@@ -69,6 +69,12 @@ class System(Protocol):
 
     def step(self, node: Any, state: Any, event: Any) -> tuple[Hashable, Bits]:  # noqa: ANN401 - the system's own values
         """Return a node's next state, and the step's *label*: its messages and at most one note."""
+
+    def traits(self, state: Any) -> Iterable[Hashable]:  # noqa: ANN401 - as above
+        """Return what a wide search must not blur of a node's state, if it joins two states.
+
+        Any answer is sound. Fewer traits add runs that cannot happen, and save states.
+        """
 
 
 class Phase(Protocol):

@@ -33,7 +33,9 @@ def record(tmp_path, monkeypatch):
 
 
 def test_every_default_scope_and_no_other_is_on_record():
-    assert RECORD.keys() == {each.name for each in ALL_SCOPES if each.level is Level.QUICK}
+    assert RECORD.keys() == {
+        each.name for each in ALL_SCOPES if each.level is Level.QUICK and not each.is_uncut
+    }
 
 
 @pytest.mark.slow_except("client-late")

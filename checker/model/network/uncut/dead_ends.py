@@ -1,0 +1,59 @@
+"""Demands service from a sample of a scope's states, on the plain network and without bounds."""
+
+from dataclasses import dataclass, field
+from random import Random
+
+from malachi_model.checker.model.network.ghosts import title_of
+from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, played, served
+from malachi_model.checker.model.network.statements import invariant_named
+from malachi_model.checker.model.network.uncut.replaying import Replay, Replayer
+from malachi_model.checker.search.covering.search import Graph
+from malachi_model.checker.search.covering.system import members
+from malachi_model.checker.search.covering.witnesses import witness
+from malachi_model.checker.search.report import LawReport, Trace
+
+_CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
+
+MOST_MOVES = 60
+
+
+@dataclass
+class ServiceSample:
+    """The states from which service has been demanded so far."""
+
+    graph: Graph
+    replayer: Replayer
+    left_out: frozenset[str]
+    """The invariants that the user does not want judged."""
+    drawn: int = 0
+    due: int = 0
+    """How many of them were within the promise."""
+    known: set[str] = field(default_factory=set)
+    """The known faults of the protocol that have kept the cluster from serving."""
+
+    def try_another(self) -> Trace | None:
+        """Draw a state from a random run, and return a short run to it if it is a dead end."""
+        random = Random(self.drawn)  # noqa: S311 - a sample
+        self.drawn += 1
+        path = self.graph.random_path(random, MOST_MOVES)
+        state = random.choice(path[len(path) // 3 :])
+        chosen = {place: random.choice([*members(it)]) for place, it in enumerate(state.sets)}
+        replay = self.replayer.play(witness(self.graph, state, chosen))
+        run = self._served(replay)
+        self.due += run.was_due
+        self.known |= run.known
+        if not run.broken - self.left_out:
+            return None
+        name = min(run.broken - self.left_out)
+        replay = self.replayer.shrunk(replay, lambda it: name in self._served(it).broken)
+        law = LawReport(*title_of(invariant_named(name)), "broken")
+        return Trace(self.replayer.model.initial, replay.moves, law, remark=THEN_SERVICE)
+
+    def _served(self, replay: Replay) -> Run:
+        return served(played(self.replayer.system.scope.wiring, replay.happenings))
+
+    def __str__(self) -> str:
+        return (
+            f"service from a sample of {self.drawn} states, {self.due} of them within the promise"
+        )

@@ -1,0 +1,357 @@
+"""The covering search on the target's roles: what it reaches, finds, and refuses to decide."""
+
+import json
+from dataclasses import dataclass, fields, replace
+from itertools import combinations, product
+from typing import get_args
+
+import pytest
+
+from malachi_model import check
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.network.ghosts import SAFETY
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.random_runs import play_script
+from malachi_model.checker.model.network.scope_model import TargetScope, build_model
+from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, harm_of, run_of
+from malachi_model.checker.model.network.uncut import phases
+from malachi_model.checker.model.network.uncut.ghost_classes import JudgesSeeMoreError
+from malachi_model.checker.model.network.uncut.searching import Attempt, Method
+from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
+from malachi_model.checker.model.scopes.naming import scope_entries
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
+from malachi_model.checker.model.scopes.target_scopes import bounds_of
+from malachi_model.checker.search.covering.system import members
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.model import Law
+from malachi_model.checker.search.report import Limits
+from malachi_model.checker.search.traces import confirm_moves
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.target import coordinator, store
+from malachi_model.reference.target.events import Tick
+from malachi_model.reference.target.messages import (
+    Absent,
+    Fence,
+    Inventory,
+    Locate,
+    Operation,
+    Send,
+    Tail,
+)
+from malachi_model.spec.commands import BindTopicPolicy
+from malachi_model.spec.maps import Map
+from tests.support.schemas import validator
+
+pytestmark = pytest.mark.slow
+
+WRITTEN = ("p0 asks f1 to produce a",)
+PRODUCE, ROLL = "p1 asks f1 to produce a", "o1 asks f2 to roll t/r0"
+READ = "r1 asks f2 to consume t/r0"
+
+
+def uncut(*requests, brokers=2, **more):
+    usual = {"replicas": brokers, "frontends": 2, "first": WRITTEN, "most_segments": 2}
+    return Bounds(brokers, requests=requests, repeats=True, **usual | more)
+
+
+def listed(name):
+    return bounds_of(name, scope_entries())
+
+
+def searched(bounds, **roles):
+    return search(build_model("test", bounds, Roles(**roles)))
+
+
+def attempt(bounds, method, invariants=SAFETY):
+    scope = TargetScope(bounds, Roles(), invariants)
+    return Attempt(scope, scope.model("test"), Limits(), method)
+
+
+def message_of(event):
+    return getattr(event, "message", None)
+
+
+SMALL = {
+    "roll": uncut(PRODUCE, ROLL),
+    "read": uncut(PRODUCE, READ, brokers=3),
+    "restart": uncut(PRODUCE, brokers=3, faults=("b3 restarts",), most_segments=1),
+    "disk": uncut(PRODUCE, faults=("b1 loses its disk", "b2 loses its disk"), ticks=("v1 ticks",)),
+    "damage": uncut(READ, brokers=3, faults=("b3 finds t/r0/s0 damaged",)),
+    "death": uncut(PRODUCE, brokers=3, faults=("b1 dies", "b2 restarts"), most_faults=2),
+    "full": uncut(PRODUCE, segment_max_bytes=1),
+    "writers": uncut(PRODUCE, "p2 asks f2 to produce a", first=()),
+    "split": uncut(PRODUCE, "o1 asks f2 to split t/r0", brokers=1, most_segments=1),
+    "timeout": uncut("o1 asks f2 to delete t", timeout=2, ticks=("f2 ticks", "f2 ticks")),
+    "vnodes": uncut("o1 asks f2 to add v2", "r1 asks f1 to commit 0:1 in t/r0", vnodes=2),
+    "ticks": uncut(coordinators=1, ticks=("c1 ticks", "c1 ticks and suspects b1")),
+    "free": uncut(brokers=1, coordinators=1, retention_max_bytes=0),
+}
+
+
+def comparable(facts, calls, *nodes):
+    """Leave out the empty copies in `written`, which the plain search notes only now and then."""
+    written = Map(pair for pair in facts.written.items() if pair[1].records)
+    return replace(facts, written=written), calls, *nodes
+
+
+def reached(made):
+    numbers = {
+        (state.ghost, each) for state in made.search for each in product(*map(members, state.sets))
+    }
+    return {
+        comparable(
+            *made.ghosts.values[ghost][:2],
+            *(node.states[number].node for node, number in zip(made.nodes, each, strict=True)),
+        )
+        for ghost, each in numbers
+    }
+
+
+@pytest.mark.parametrize("name", SMALL)
+def test_the_exact_search_reaches_the_node_states_of_the_plain_one_and_the_wide_no_fewer(name):
+    exact, expected = attempt(SMALL[name], Method(is_wide=False, is_slim=False)), set()
+    reads = ("facts", "calls", *exact.system.first_states)
+    collect = Law("collect", "", "", reads, lambda *it: expected.add(comparable(*it)) or True)
+
+    plain = search(replace(exact.model, laws=(collect,)), options=Options(workers=1))
+
+    assert (plain.stopped_by, plain.trace, plain.is_reduced) == (None, None, False)
+    assert len(expected) > 4
+    assert reached(exact) == expected
+    assert reached(attempt(SMALL[name], Method(is_slim=False))) >= expected
+
+
+def short_copy_locates(node, event):
+    after, sends = store.step(node, event)
+    if isinstance(locate := message_of(event), Locate) and not sends:
+        return after, (Send(event.sender, Absent(locate.request, locate.segment.id)),)
+    return after, sends
+
+
+def test_a_counterexample_is_a_short_run_of_the_plain_model_and_of_the_network():
+    roles = Roles(store=short_copy_locates)
+    model = build_model("test", listed("target-uncut-roll"), roles)
+
+    trace = search(model).trace
+
+    confirm_moves(model, trace)
+    played = run_of(model, trace)
+    again = play_script(played.player.network.layout, played.script, roles)
+    assert again.player.breaches == [(trace.law.name, harm_of(model, trace))]
+    assert "more than once" in harm_of(model, trace)
+    assert len(trace.moves) < 30
+
+
+def test_a_false_alarm_of_the_wide_search_leads_to_the_exact_one(monkeypatch):
+    monkeypatch.setattr(phases.TargetPhase, "is_binding", lambda _phase, _event: False)
+
+    report = searched(SMALL["roll"])
+
+    assert (report.verdict, report.engine) == ("holds", "covering, exact")
+
+
+def test_a_role_that_raises_is_reported_with_a_run():
+    def raising(node, event):
+        if isinstance(message_of(event), Locate):
+            raise KeyError
+        return store.step(node, event)
+
+    with pytest.raises(ModelError, match="KeyError") as raised:
+        searched(SMALL["roll"], store=raising)
+
+    assert "Locate" in raised.value.run.steps[-1]
+
+
+# Roles with more state.
+
+
+@dataclass(frozen=True)
+class _CountingStore(store.Store):
+    count: int = 0
+
+
+@dataclass(frozen=True)
+class _CountingCoordinator(coordinator.Coordinator):
+    count: int = 0
+
+
+def with_count(kind, node, count):
+    return kind(**{it.name: getattr(node, it.name) for it in fields(node)} | {"count": count})
+
+
+def test_a_counter_without_a_bound_is_named_and_decides_nothing():
+    def counting(node, event):
+        after, sends = store.step(node, event)
+        return with_count(_CountingStore, after, getattr(node, "count", 0) + 1), sends
+
+    report = searched(SMALL["roll"], store=counting)
+
+    assert (report.verdict, report.has_given_up) == ("unfinished", True)
+    assert report.stopped_by.endswith("Store.count")
+
+
+WATCHED = uncut(coordinators=1, most_segments=1, goals={"failover": ("t/r0/s0 is sealed",)})
+
+
+def test_a_grace_period_is_outlasted():
+    def patient(node, event):
+        count = getattr(node, "count", 0)
+        if isinstance(event, Tick):
+            count = count + 1 if event.suspects else 0
+            event = event if count >= 3 else Tick(event.now)
+        after, sends = coordinator.step(node, event)
+        return with_count(_CountingCoordinator, after, count), sends
+
+    assert searched(WATCHED, coordinator=patient).verdict == "holds"
+
+
+def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
+    def confused(node, event):
+        if isinstance(event, Tick) and any(len(it.copies) > 1 for it in node.inventories.values()):
+            first = min(key for it in node.inventories.values() for key in it.copies)
+            return node, (Send("v1", coordinator.Expire(first)),)
+        return coordinator.step(node, event)
+
+    report = searched(uncut(PRODUCE, brokers=1, coordinators=1), coordinator=confused)
+
+    assert report.trace.law.name == "no_record_expires_before_its_time"
+
+
+def test_a_coordinator_that_rounds_do_not_explain_is_undecided():
+    def eager(node, event):
+        report = message_of(event)
+        if isinstance(report, Inventory) and report.disk.broker in node.inventories:
+            return node, (Send(event.sender, store.CheckDisk(report.disk)),)
+        return coordinator.step(node, event)
+
+    report = searched(WATCHED, coordinator=eager)
+
+    assert (report.verdict, "rounds" in report.stopped_by) == ("unfinished", True)
+
+
+# Judges that see more.
+
+
+def no_store_has_two_copies(truth, segment):
+    has_two = any(len(each.copies) > 1 for each in truth.stores.values())
+    return f"a store has more than {segment.id}" if has_two else None
+
+
+def no_produce_begins_after_the_seal(_truth, call):
+    return "it does" if call.request.client == "p1" and call.since > 1 else None
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"of_segments": (no_store_has_two_copies,)},
+        {"of_answers": (no_produce_begins_after_the_seal,)},
+    ],
+    ids=["copies", "history"],
+)
+def test_a_judge_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
+    invariants = replace(SAFETY, **more)
+    slim = attempt(SMALL["roll"], Method(), invariants)
+
+    def search_and_audit():
+        for state in slim.search:
+            slim.judge.breach_in(state)
+        slim.ghosts.audit()
+
+    with pytest.raises(JudgesSeeMoreError):
+        search_and_audit()
+    assert search(build_model("test", SMALL["roll"], Roles(), invariants)).trace is not None
+
+
+def test_a_program_checks_its_own_invariant():
+    result = check("target-uncut-roll", invariants=[no_store_has_two_copies])
+
+    assert result.invariant == "no_store_has_two_copies"
+    assert "shortest" not in str(result)
+
+
+# Dead ends.
+
+
+def test_a_head_that_opens_on_two_lost_disks_is_found_as_a_known_fault():
+    report = searched(listed("target-bereft-open-disk"))
+
+    assert (report.verdict, report.known_faults) == ("holds", ("dead-head",))
+
+
+def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():
+    def unhealed(node, event):
+        is_deaf = node.disk.id and isinstance(message_of(event), Tail | Fence)
+        return (node, ()) if is_deaf else store.step(node, event)
+
+    bounds = uncut(PRODUCE, brokers=3, faults=("b1 loses its disk",), service_samples=8)
+    model = build_model("test", bounds, Roles(store=unhealed))
+
+    trace = search(model).trace
+
+    assert (len(trace.moves), trace.remark) == (1, THEN_SERVICE)
+    assert (trace.law.name, harm_of(model, trace)) in run_of(model, trace).player.breaches
+
+
+# Generated scopes.
+
+
+def test_any_two_entries_of_a_table_meet_in_a_default_scope():
+    for sizes in product(range(1, 6), repeat=3):
+        columns = [range(size) for size in sizes]
+        rows = list(each_pair_once(columns))
+        for one, other in combinations(range(3), 2):
+            assert {(it[one], it[other]) for it in rows} == {*product(columns[one], columns[other])}
+
+
+def test_the_default_scopes_cut_no_link_and_have_each_operation_that_a_line_can_ask_for():
+    default = [listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK]
+    asks = [ask for each in default for ask in TargetScope(each, Roles(), SAFETY).requests]
+
+    assert not any(each.lost for each in default)
+    assert {each.replicas for each in default} == {3, 5}
+    assert {type(it.operation) for it in asks} == {*get_args(Operation)} - {BindTopicPolicy}
+
+
+# Files.
+
+OWN = f'[mine.network]\nrequests = ["{PRODUCE}"]\n'
+UNCUT = "repeats = true\nmost_segments = 1\n"
+
+
+@pytest.mark.parametrize(
+    ("settings", "code", "said"),
+    [
+        (UNCUT + 'goals.late = ["b3 -> b1: Replicate", "b2 has t/r0/s0 open"]', Exit.OK, "holds"),
+        (UNCUT + 'goals.never = ["t/r0/s0 is sealed"]', Exit.UNDETERMINED, "never"),
+        (UNCUT + 'faults = ["b1 finds t/r0/s1 damaged"]', Exit.UNDETERMINED, "fault 1"),
+        (UNCUT + 'first = ["o1 asks f1 to seal t"]', Exit.UNDETERMINED, "p1.1 succeeds"),
+        (UNCUT + "most_states = 2", Exit.UNFINISHED, "most_states"),
+        ("repeats = true\nmost_segments = [0]", Exit.UNDETERMINED, "p1.1 succeeds"),
+        ("most_segments = 1", Exit.USAGE, "repeats = true"),
+        ("most_moves = 1", Exit.USAGE, "most_segments"),
+        ("repeats = true\nmost_segments = [1, 99]", Exit.USAGE, "from 0 to 9"),
+        (UNCUT + "must_succeed = true", Exit.USAGE, "service_samples"),
+        (UNCUT + 'coordinators = 1\nfaults = ["c1 restarts"]', Exit.USAGE, "list its `ticks`"),
+        (f'repeats = true\nmost_segments = 0\nfirst = ["{WRITTEN[0]}"]', Exit.USAGE, "too low"),
+    ],
+)
+def test_a_scope_in_a_file_passes_only_on_evidence(capsys, tmp_path, settings, code, said):
+    (tmp_path / "mine.toml").write_text(OWN + settings)
+
+    assert run(["check", str(tmp_path / "mine.toml"), "--no-cache"]) == code
+    assert said in "".join(capsys.readouterr())
+
+
+def test_a_limit_stops_the_search_and_the_report_says_what_was_sampled(capsys):
+    command = ["check", "target-uncut-roll", "--no-cache", "--format", "json"]
+    assert run([*command, "--max-states", "10"]) == Exit.UNFINISHED
+    assert json.loads(capsys.readouterr().out)["scopes"][0]["stopped_by"] == "max_states"
+
+    assert run(command) == Exit.OK
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    assert "a sample of 4 states" in report["scopes"][0]["notes"][-1]
