@@ -24,6 +24,13 @@ from malachi_model.checker.support.errors import ModelError
 
 def defects_that_differ(seed: int, defects: Sequence[TargetDefect]) -> list[TargetDefect]:
     """Return the defects whose role differs from the true one in some step of a seed's run."""
+    roles, found = watching(defects)
+    assert not play_seed(seed, roles).broken, f"the true roles fail in the run of seed {seed}"
+    return found
+
+
+def watching(defects: Sequence[TargetDefect]) -> tuple[Roles, list[TargetDefect]]:
+    """Return the true roles, and a list to which they add each defect that would act otherwise."""
     found: list[TargetDefect] = []
 
     def watched(role: str) -> StepFunction:
@@ -40,9 +47,7 @@ def defects_that_differ(seed: int, defects: Sequence[TargetDefect]) -> list[Targ
 
         return step
 
-    run = play_seed(seed, Roles(**{each.name: watched(each.name) for each in fields(Roles)}))
-    assert not run.broken, f"the true roles fail in the run of seed {seed}"
-    return found
+    return Roles(**{each.name: watched(each.name) for each in fields(Roles)}), found
 
 
 def rows(defects: Sequence[TargetDefect], seeds: range) -> Iterator[str]:

@@ -67,6 +67,7 @@ def vnode_that_joins_again(node, event):
 
 
 @pytest.mark.parametrize("scope", TARGET_SCOPES, ids=lambda scope: scope.name)
+@pytest.mark.slow_except(every=5)
 def test_a_scope_has_goals_and_every_invariant_of_safety(scope):
     model = scope.build()
 

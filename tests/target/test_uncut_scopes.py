@@ -12,8 +12,9 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.network.ghosts import SAFETY
 from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.random_runs import play_script
-from malachi_model.checker.model.network.scope_model import TargetScope, build_model
+from malachi_model.checker.model.network.scope_model import build_model
 from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, harm_of, run_of
 from malachi_model.checker.model.network.uncut import phases
 from malachi_model.checker.model.network.uncut.ghost_classes import JudgesSeeMoreError

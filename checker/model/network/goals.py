@@ -1,6 +1,7 @@
 """The goals of a scope: conditions on one state, which show that the search reaches its race."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
@@ -26,7 +27,8 @@ class Condition(NamedTuple):
     holds: Callable[..., bool]
 
 
-class AllOf(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class AllOf:
     """The predicate that some conditions hold at once."""
 
     conditions: tuple[Condition, ...]

@@ -193,7 +193,7 @@ class GoalFinder:
         self, condition: Condition, state: State, place: int | None, among: Mapping[int, Bits]
     ) -> Iterator[tuple[int, Bits]]:
         """Yield the states of a node that meet a condition, with the messages that they need."""
-        values: dict[Hashable, Any] = {**self.judge.ghosts.values[state.ghost].variables()}
+        values: dict[Any, Any] = self.judge.ghosts.values[state.ghost].variables()
         links: list[tuple[Bits, frozenset[Any]]] = [(0, frozenset())]
         for number in members(state.sent):
             event = self.judge.system.signals.values[number]

@@ -10,15 +10,16 @@ replies about a segment in any order. That no other run sends more is an assumpt
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cache
 from itertools import product
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from malachi_model.checker.model.network.actions import Ask, Fire, Restart
 from malachi_model.checker.model.network.links import Arrival, Offer, take_step
 from malachi_model.checker.model.network.nodes import Node, crashed
+from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_lines import TOPIC
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.covering.node_sets import MOST_IN_AN_INBOX
-from malachi_model.checker.search.covering.system import Bits, EndlessError, members
+from malachi_model.checker.search.covering.system import Bits, EndlessError, Signals, members
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.reference.target.messages import Inventory, Message, Send, View
 from malachi_model.reference.target.values import Address, Topic
@@ -31,8 +32,6 @@ from malachi_model.spec.vocabulary import Sequence as Seq
 if TYPE_CHECKING:
     from random import Random
 
-    from malachi_model.checker.model.network.scope_model import TargetScope
-    from malachi_model.checker.model.network.uncut.system import TargetSystem
 
 MOST_STATES = 3_000
 """How many states the replies to one round may lead to."""
@@ -40,6 +39,18 @@ MOST_STEPS = 1_000_000
 LONGEST_WALK = 16
 """The most ticks of a random walk."""
 NEW_RANGES = {SplitRange: 2, MergeRanges: 1, CreateTopic: 1}
+
+
+class Surroundings(Protocol):
+    """What a free coordinator needs of `system.TargetSystem`."""
+
+    scope: TargetScope
+    signals: Signals
+    failure: Bits
+    free: "dict[Address, FreeCoordinator]"
+
+    def post(self, sender: Address, to: Address, message: Message) -> Bits:
+        """Return the events that a message makes possible."""
 
 
 class Rounds(NamedTuple):
@@ -77,7 +88,7 @@ class Walk(NamedTuple):
     heard: tuple[Arrival, ...]
     sent: tuple[Arrival, ...]
 
-    def is_explained_by(self, system: "TargetSystem") -> bool:
+    def is_explained_by(self, system: Surroundings) -> bool:
         """Whether the rounds of a system send as much, on the same messages."""
         inbox = sent = 0
         for sender, to, message, _ in self.heard:
@@ -86,7 +97,7 @@ class Walk(NamedTuple):
             sent |= share.sends(inbox & system.signals.events_for[share])
         return self.is_within(sent, system)
 
-    def is_within(self, sent: Bits, system: "TargetSystem") -> bool:
+    def is_within(self, sent: Bits, system: Surroundings) -> bool:
         """Whether all that it has sent is among these events."""
         return not any(system.post(it.sender, it.to, it.message) & ~sent for it in self.sent)
 
@@ -98,7 +109,7 @@ def subject_of(message: Message) -> SegmentId | None:
     return subject if isinstance(subject, SegmentId) else None
 
 
-def _possible_segments(scope: "TargetScope") -> list[SegmentId]:
+def _possible_segments(scope: TargetScope) -> list[SegmentId]:
     asks = [each for each in (*scope.wiring.first, *scope.requests) if isinstance(each, Ask)]
     ranges = 1 + sum(NEW_RANGES.get(type(each.operation), 0) for each in asks)
     return [
@@ -112,7 +123,7 @@ class FreeCoordinator:
     """One free coordinator, with a share of its work for each segment, or one for all."""
 
     def __init__(
-        self, system: "TargetSystem", name: Address, rounds: Rounds, watch: Callable[[], None]
+        self, system: Surroundings, name: Address, rounds: Rounds, watch: Callable[[], None]
     ) -> None:
         self.system, self.name, self.rounds, self.watch = system, name, rounds, watch
         self.ticks = system.scope.free_ticks(name)
@@ -291,12 +302,13 @@ class Share:
             raise UndecidedError(f"too many different rounds of {self.whole.name}")
         for tick in self.whole.ticks:
             node, sends = self._informed(reports)
+            way: Way = (*reports, tick)
             seen = [self._informed(())[0]]
             for count in range(1, self.whole.rounds.repeats + 1):
-                for event in (tick,) if count == 1 else (*reports, tick):
+                for event in way[-1:] if count == 1 else way:
                     node, sent = self._step(node, event)
                     sends |= sent
-                yield (*reports, tick) * count, sends, self._number(node)
+                yield way * count, sends, self._number(node)
                 if node in seen:
                     break
                 seen.append(node)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.network.ghosts import SAFETY, Invariants, Judges
 from malachi_model.checker.model.network.goals import conditions_of
+from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_runs import played
 from malachi_model.checker.model.network.uncut.dead_ends import ServiceSample
 from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, JudgesSeeMoreError
@@ -38,7 +39,6 @@ from malachi_model.checker.search.report import (
 from malachi_model.checker.support.errors import InternalError, ModelError
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.network.scope_model import TargetScope
     from malachi_model.checker.search.report import Limits
 
 _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
@@ -71,7 +71,7 @@ class _LimitError(Exception):
     """The caller's limit is reached. The text is its name."""
 
 
-def search_uncut(scope: "TargetScope", model: Model, limits: "Limits") -> Report:
+def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
     """Search the model of an uncut scope, for those invariants and goals that it still has."""
     # Nothing is known of what a user's invariant reads.
     method = Method(is_slim=scope.judges.invariants == SAFETY)
@@ -97,9 +97,7 @@ def search_uncut(scope: "TargetScope", model: Model, limits: "Limits") -> Report
 class Attempt:
     """One search of a scope, by one method."""
 
-    def __init__(
-        self, scope: "TargetScope", model: Model, limits: "Limits", method: Method
-    ) -> None:
+    def __init__(self, scope: TargetScope, model: Model, limits: "Limits", method: Method) -> None:
         self.scope, self.model, self.limits, self.method = scope, model, limits, method
         laws: list[Law | StepLaw] = [*model.laws, *model.step_laws]
         self.laws = {law.name: law for law in laws}
