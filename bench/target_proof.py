@@ -5,24 +5,28 @@
 Each part prints its figures. The exit code is 1 if one of them is not as expected.
 """
 
+import subprocess
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from bench.blind_defects import cpu_seconds_of_children
+from bench.checkouts import ROOT, Checkout
 from malachi_model.checker.model.network.random_runs import (
     play_seed,
     with_messages_judged,
 )
-from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
 from malachi_model.checker.prove.solving import Hearer, smt_script
+from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
-from malachi_model.checker.prove.target.scene import Bounds
 from tests.prove.test_prove_refuted import second
 from tests.support.target_edits import EDITS, seeded
 
+EARLIER, MOST_TIMES = "0434f99f", 3
 MOST_ADDED = 0.1
 """The share by which the judging of messages may slow the random runs."""
 
@@ -36,15 +40,19 @@ def verdict_of(name: str, replicas: int = 3, hear: Hearer | None = None) -> str:
 
 
 def cost() -> bool:
-    """Compare the CPU time with that of the proof of the repaired protocol."""
-    started = time.process_time()
-    verdicts = Counter(map(verdict_of, obligations()))
-    between = time.process_time()
-    for step in STEPS:
-        prove_step(step, rules_with(REPAIRS), 3, 3_600)
-    target, repaired = between - started, time.process_time() - between
-    print(f"target: {target:.0f} s, {dict(verdicts)}; repaired: {repaired:.0f} s")
-    return verdicts.keys() == {"proved"} and target <= 2 * repaired
+    """Compare the CPU time of the whole command with that of an earlier release."""
+    seconds = []
+    with TemporaryDirectory() as name:
+        folder = Path(name)
+        archive = subprocess.check_output(["git", "archive", EARLIER], cwd=ROOT)
+        subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+        for copy in (Checkout(folder / "then", folder), Checkout(folder / "now")):
+            begun = cpu_seconds_of_children()
+            copy.run("prove", "--protocol", "target", "--jobs", "1").check_returncode()
+            seconds.append(cpu_seconds_of_children() - begun)
+    then, now = seconds
+    print(f"{EARLIER}: {then:.0f} CPU s; now: {now:.0f} CPU s, {now / then:.2f} times as much")
+    return now <= MOST_TIMES * then
 
 
 def edits() -> bool:

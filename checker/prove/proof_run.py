@@ -27,6 +27,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.mechanisms.variables import Copies
 from malachi_model.checker.prove.durability.proof import REPLICAS, prove_step, rules_with
+from malachi_model.checker.prove.edited_branches import EXERCISED, edited_probes, probing_edits
 from malachi_model.checker.prove.obligations import obligations
 from malachi_model.checker.prove.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.proving import (
@@ -371,7 +372,8 @@ class Proofs:
         self._reason: str | None = None
         try:
             about = asked.segments, asked.laws, asked.without, asked.repairs, asked.replicas
-            self._verdicts = VerdictCache((run_obligation, rules, *about), runner=__name__)
+            edits = repr(edited_probes())
+            self._verdicts = VerdictCache((run_obligation, rules, *about, edits), runner=__name__)
         except UnknownValueError as error:
             self._reason = str(error)
 
@@ -379,15 +381,20 @@ class Proofs:
         """Return an obligation's stored result; None if it is missing, stale or caching is off."""
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
+    def _run(self, name: str) -> Plain:
+        with probing_edits() as taken:
+            result = run_obligation(name, self._asked, self._rules)
+        return {**result, EXERCISED: sorted(taken)} if taken else result
+
     def prove_and_cache(self, name: str) -> tuple[Plain, str | None]:
         """Try to prove an obligation, and cache the result if every invariant was decided.
 
         Returns the result, and the reason why the cache could not be used or None.
         """
         if self._verdicts is None:
-            return run_obligation(name, self._asked, self._rules), self._reason
+            return self._run(name), self._reason
         self._verdicts.clear_memos()
-        result = run_obligation(name, self._asked, self._rules)
+        result = self._run(name)
         laws: Any = result["laws"]
         if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in laws):
             return result, self._verdicts.why_uncacheable()

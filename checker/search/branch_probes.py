@@ -67,7 +67,7 @@ def with_probes(names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
         for code in _functions_in(compile(tree, file, "exec", dont_inherit=True)):
             function = chosen.get(code.co_name)
             if function and code.co_firstlineno == function.__code__.co_firstlineno:
-                found.code[function] = _writing_to(_Notebook(taken), code)
+                found.code[function] = writing_to(_Notebook(taken), code)
     return found
 
 
@@ -86,7 +86,7 @@ def _functions_in(module: CodeType) -> Iterator[CodeType]:
     return (each for each in module.co_consts if isinstance(each, CodeType))
 
 
-def _writing_to(notebook: _Notebook, code: CodeType) -> CodeType:
+def writing_to(notebook: object, code: CodeType) -> CodeType:
     """Return the code with `notebook` as a constant in the place of `PLACEHOLDER`.
 
     A constant needs no global name, which would change the hash of the module.
@@ -94,7 +94,7 @@ def _writing_to(notebook: _Notebook, code: CodeType) -> CodeType:
 
     def filled(constant: object) -> object:
         if isinstance(constant, CodeType):
-            return _writing_to(notebook, constant)
+            return writing_to(notebook, constant)
         return notebook if isinstance(constant, str) and constant == PLACEHOLDER else constant
 
     return code.replace(co_consts=tuple(map(filled, code.co_consts)))

@@ -3,6 +3,7 @@
 import ast
 from collections.abc import Iterator
 from dataclasses import dataclass
+from hashlib import sha256
 
 from malachi_model.old_names import MOVED
 
@@ -28,6 +29,21 @@ def parse_stripped(source: str, *, is_typed: bool) -> ast.Module:
             case _:
                 pass
     return tree
+
+
+def hash_of_tree(tree: ast.AST) -> str:
+    """Return a short hash of some code. Unlike `ast.dump`, it leaves out all empty fields.
+
+    So a release of Python that adds a field to its trees gives the same hash.
+    """
+
+    def written(part: object) -> object:
+        if isinstance(part, ast.AST):
+            fields = ((name, it) for name, it in ast.iter_fields(part) if it not in (None, []))
+            return type(part).__name__, [(name, written(it)) for name, it in fields]
+        return [written(it) for it in part] if isinstance(part, list) else part
+
+    return sha256(repr(written(tree)).encode()).hexdigest()[:12]
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class RuleCopy:
         self, trees: Mapping[str, ast.Module], methods: Collection[str], taken: set[str]
     ) -> None:
         """`methods` names those methods and properties of which the copy has to run its own."""
-        self._trees = dict(trees)
+        self.trees = dict(trees)
         """Those that are not compiled yet. Compiling changes a tree."""
         self._methods = methods
         self._files = {module_of(file): file for file in trees}
@@ -78,7 +78,7 @@ class RuleCopy:
         if name not in self._modules:
             module = ModuleType(name)
             if (file := self._files.get(name)) is not None:
-                tree = _Sharing(self._methods).visit(self._trees.pop(file))
+                tree = _Sharing(self._methods).visit(self.trees.pop(file))
                 path = INSTALLED / "reference" / file
                 code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
                 vars(module)["__builtins__"] = self._builtins

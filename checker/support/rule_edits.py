@@ -81,6 +81,15 @@ class _Version:
                     yield f"{imported.declared}.{node.attr}"
 
 
+def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
+    """Return the full names of all that the modules with a prefix may use, directly or not."""
+    uses = list(_Version(sources).uses())
+    found = {user for user, _ in uses if user.startswith(prefix)}
+    while more := {used for user, used in uses if user in found} - found:
+        found |= more
+    return found
+
+
 def _is_shared(name: str, definition: Definition) -> bool:
     """Whether a definition is part of a class, and no method that code calls by its name."""
     if isinstance(definition.node, ast.FunctionDef):

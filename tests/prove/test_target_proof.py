@@ -2,7 +2,6 @@
 
 import json
 import re
-from dataclasses import dataclass
 from random import Random
 from typing import get_args
 
@@ -12,10 +11,11 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.target import arbitrary, invariant, lemmas
+from malachi_model.checker.prove.target import invariant, last_proof, lemmas
 from malachi_model.checker.prove.target.conditions import guarantee_of
 from malachi_model.checker.prove.target.constants import untested_constants
-from malachi_model.checker.prove.target.obligations import IncompleteError, obligations
+from malachi_model.checker.prove.target.narrowing import Bounds
+from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.records import Piece, Records, Requests
 from malachi_model.checker.support.errors import RuleError
@@ -33,15 +33,31 @@ def refuted_by(result):
 
 
 @pytest.mark.slow
-def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(capsys):
-    code = run([*PROVE, "--format", "json"])
+def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(
+    capsys, monkeypatch, tmp_path
+):
+    recorded = last_proof.LastProof().calls
+    monkeypatch.setattr(last_proof, "PATH", tmp_path / "last_proof.json")
+    code = run([*PROVE, "--record", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
 
     assert (code, report["verdict"]) == (Exit.OK, "proved")
     assert [each["step"] for each in report["steps"]] == list(obligations())
     of_roles = [each for each in report["steps"] if each["step"] not in lemmas.LEMMAS]
     shown = {law["law"] for each in of_roles for law in each["laws"]}
-    assert {guarantee_of(kind).name for kind in GUARANTEES if GUARANTEES[kind]} <= shown
+    assert {guarantee_of(kind).name for kind in GUARANTEES} <= shown
+    for name, calls in last_proof.LastProof().calls.items():
+        assert {each for each in calls if each.startswith("target.")} <= recorded[name], name
+    assert last_proof.LastProof().touched(obligations()) == []
+
+
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.parametrize("name", obligations())
+def test_each_obligation_holds_with_five_replicas(name):
+    result = prove_obligation(name, Bounds(replicas=5), timeout=7_200)
+
+    assert (result["unknown"], refuted_by(result)) == (None, [])
 
 
 @pytest.mark.slow
@@ -67,7 +83,7 @@ def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_scre
     shown = capsys.readouterr().out
 
     assert shown.startswith("REFUTED where a store gets Fence: Fenced guarantees:")
-    assert "sends to f1: Fenced(" in shown
+    assert "sends to the one who asked: Fenced(" in shown
     assert any(word.isdigit() and int(word) > LARGE for word in shown.replace(">", " ").split())
     assert shown.count("\n") <= 24
 
@@ -78,10 +94,13 @@ def test_a_counterexample_explains_disks_that_its_message_does_not_name(capsys):
         law, *_ = refuted_by(prove_obligation("a store gets Replicate"))
     command.print_counterexample(law)
 
-    event, truth, *_ = law["refuted"]["before"]
+    event, *rest = law["refuted"]["before"]
+    truth = next(line for line in rest if line.startswith("in truth"))
     named = re.search("<head \\S+ on (.*) from", event)[1]
-    listed = " ".join(re.findall(r"(b-?\d+#-?\d+) is ", truth))
+    listed = " ".join(re.findall(r"(b\d'*) is ", truth))
     assert (f"was opened on {named} but lists other disks" in truth) == (named != listed)
+    assert named.split() == ["b1", "b2", "b3"]
+    assert not re.search(r"\d\d|-\d", " ".join(rest))
     assert '"In truth" is' in capsys.readouterr().out
 
 
@@ -97,26 +116,6 @@ def test_there_is_an_obligation_for_each_role_and_each_message_that_it_takes():
         for event in (*(kind.__name__ for kind in get_args(kinds)), "Tick", "Start"):
             assert f"a {role} gets {event}" in names
     assert "a store gets Damage" in names
-
-
-def test_a_new_message_without_a_guarantee_is_an_error(monkeypatch):
-    @dataclass
-    class Truncate:
-        end: int
-
-    monkeypatch.setattr(messages, "Message", messages.Message | Truncate)
-
-    with pytest.raises(IncompleteError, match="Truncate has no guarantee"):
-        obligations()
-    (result,) = command.prove_target((), ProofSetup(), None, 1)
-    assert "Truncate" in result["unknown"]
-
-
-def test_a_message_that_the_proof_cannot_choose_is_an_error(monkeypatch):
-    monkeypatch.delitem(arbitrary.MESSAGES, messages.Tail)
-
-    with pytest.raises(IncompleteError, match="a store takes Tail"):
-        obligations()
 
 
 def test_a_step_whose_time_is_used_up_is_not_proved():
@@ -139,7 +138,7 @@ def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
 def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
     name = "a coordinator gets Fenced"
     monkeypatch.setattr(command, "obligations", lambda: [name])
-    monkeypatch.setattr(command, "_prove_until_refuted", lambda *_: [prove_obligation(name)])
+    monkeypatch.setattr(command, "prove_until_refuted", lambda *_: [prove_obligation(name)])
 
     with (
         edited("closing", "    agreeing = [", f"    {line}\n    agreeing = ["),
@@ -201,7 +200,17 @@ def test_a_role_and_an_event_choose_that_event_at_that_role():
 
 
 @pytest.mark.parametrize(
-    "arguments", ["nothing", "store Joined", "--list", "--mode raft", "--defect D02"]
+    "arguments",
+    [
+        "nothing",
+        "store Joined",
+        "--list",
+        "--mode raft",
+        "--defect D02",
+        "--edited store",
+        "--record --replicas 2",
+        "--record --edited",
+    ],
 )
 def test_what_the_proof_of_the_target_cannot_do_is_refused_in_one_line(arguments, capsys):
     assert run([*PROVE, *arguments.split()]) == Exit.USAGE

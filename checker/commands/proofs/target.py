@@ -1,6 +1,7 @@
 """`prove --protocol target`: runs the obligations, and reports the theorem or a counterexample."""
 
-from collections.abc import Sequence
+import math
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from textwrap import fill
 from typing import Any
@@ -9,10 +10,13 @@ from malachi_model.checker.commands.proofs.durability import WIDTH
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
-from malachi_model.checker.prove.target import worker
+from malachi_model.checker.prove.target import last_proof, worker
 from malachi_model.checker.prove.target.constants import untested_constants
+from malachi_model.checker.prove.target.guards import EVIDENCE, doubts
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
-from malachi_model.checker.prove.target.obligations import ROLES, IncompleteError, obligations
+from malachi_model.checker.prove.target.lemmas import CONCLUSION
+from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES, UNTAKEN, Bounds, narrowings
+from malachi_model.checker.prove.target.obligations import ROLES, obligations
 from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
@@ -30,12 +34,12 @@ COVERED = (
     "lost, late and repeated messages; crashes; lost disks and damaged copies, one after the other",
 )
 ASSUMPTIONS = (
-    "a vnode's log is linearizable, and one vnode at a time owns a topic",
+    "a vnode's log is linearizable, and further vnodes join as the second does",
     "no node lies, a store is told of damage, and a blank disk gets an id that none has had",
-    "a role treats alike all brokers, clients, topics, jobs, pending answers and records of a page",
+    "a role treats what lies beyond the bounds as it treats what lies within them",
 )
 LEFT_OUT = {
-    "vnode splits and deleted topics": "one vnode owns the topic, and a deletion covers it all",
+    "how soon a new policy applies": "any policy that was once bound to a topic covers a removal",
     "cursors, skips and progress": "the theorem does not say that a consumer gets every record",
     "that a batch is in only one segment": "the theorem is about each offset, not each request",
 }
@@ -46,8 +50,8 @@ REST = "the theorem"
 """The name of the result that says that some obligations were not chosen."""
 
 
-class _RefutedError(Exception):
-    """Ends the proof at its first counterexample."""
+class _EndError(Exception):
+    """Ends the proof at its first counterexample, or at its limit."""
 
 
 def bounds_of(asked: ProofSetup) -> list[str]:
@@ -55,7 +59,8 @@ def bounds_of(asked: ProofSetup) -> list[str]:
     listed = counted(asked.segments, "segment")
     return [
         f"a segment has {asked.replicas} replicas, and a step sees one more broker",
-        f"a step sees up to {listed} of a range, 3 ranges, 2 copies on a disk and 2 inventories",
+        f"the functions that count a majority are proved for up to {max(QUORUM_SIZES)} replicas",
+        f"a step sees up to {listed} of a topic, and few of all other things: -v lists them",
     ]
 
 
@@ -71,39 +76,59 @@ def defect_name(defect: str) -> str:
 
 
 def prove_target(
-    words: Sequence[str], asked: ProofSetup, defect: str | None, jobs: int
+    words: Sequence[str],
+    asked: ProofSetup,
+    defect: str | None,
+    jobs: int,
+    *,
+    is_edited: bool = False,
+    records: bool = False,
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
-    `words` choose a part of them. Raises RuleError if a rule misbehaves.
+    `words` or `is_edited` choose a part of them. Raises RuleError if a rule misbehaves.
     """
-    try:
-        every = list(obligations())
-    except IncompleteError as error:
-        return [crashed_result("the list of obligations", str(error))]
-    names = chosen_obligations(every, words)
+    is_default = not words and not defect and Bounds(asked.replicas, asked.segments) == Bounds()
+    if (is_edited or records) and (not is_default or is_edited == records):
+        raise CommandError(
+            "--edited and --record are about the default proof: give one of them, and no part,"
+            " --defect, --replicas or --segments"
+        )
+    every, last = list(obligations()), last_proof.LastProof()
+    touched = last.touched(every)
+    chosen = {*touched, CONCLUSION} if is_edited else chosen_obligations(every, words)
+    names = [name for name in dict.fromkeys(touched + every) if name in chosen]
+    part = f"{len(names)} of " if len(names) < len(every) else ""
     cost = "the whole proof takes about two CPU minutes"
-    chosen = f"{len(names)} of " if len(names) < len(every) else ""
-    complain(f"{chosen}{counted(len(every), 'obligation')} to prove; {cost}")
-    results = _prove_until_refuted(names, asked, defect, jobs)
-    compared = {number for each in results for number in each.pop("constants", ())}
-    failing = _rules_that_always_crash(results)
-    if any(law["refuted"] for each in results for law in each["laws"]):
-        return results
-    for result, rule in failing:
-        if len(names) == len(every):
+    complain(f"{part}{counted(len(every), 'obligation')} to prove; {cost}")
+    results = prove_until_refuted(names, asked, defect, jobs)
+    results.sort(key=lambda result: every.index(result["step"]))
+    if not any(law["refuted"] for each in results for law in each["laws"]):
+        _note_crashes(results, is_whole=not part)
+        if part and not is_edited:
+            left = counted(len(every) - len(names), "obligation")
+            open_points = [(REST, f"it needs the other {left} too")]
+        else:
+            open_points = list(doubts(results, last.called_outside(names) if part else ()))
+        compared = {number for each in results for number in each.get("constants", ())}
+        is_undecided = any(each["unknown"] for each in results)
+        if is_undecided or untested_constants(compared) or dict(open_points).keys() - {REST}:
+            results += _refutation_by_runs(asked, defect)
+        elif records:
+            last_proof.record(results)
+        results += [crashed_result(what, why) for what, why in open_points]
+    return [{key: each[key] for key in each if key not in EVIDENCE} for each in results]
+
+
+def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
+    """Raise the error of a rule that never returns, or make its results of a part undecided."""
+    for result, rule in _rules_that_always_crash(results):
+        if is_whole:
             raise rule
         # It may return in an obligation that was not chosen.
         result["unknown"] = f"a rule fails whenever it is called: {rule}"
         for law in result["laws"]:
             law.update(verdict="unknown", unknown=result["unknown"])
-    untested = untested_constants(compared)
-    if untested or any(each["unknown"] for each in results):
-        results += _refutation_by_runs(asked, defect)
-    if len(names) < len(every):
-        left = counted(len(every) - len(names), "obligation")
-        return [*results, crashed_result(REST, f"it needs the other {left} too")]
-    return [*results, *(crashed_result("the bounds of the proof", why) for why in untested)]
 
 
 def _refutation_by_runs(asked: ProofSetup, defect: str | None) -> list[Plain]:
@@ -136,31 +161,30 @@ def chosen_obligations(every: Sequence[str], words: Sequence[str]) -> list[str]:
 
 
 def _rules_that_always_crash(results: Sequence[Any]) -> list[tuple[Any, RuleError]]:
-    """Return each result in which a rule crashes that returns in none, with the rule's error.
-
-    This removes the fields `returned` and `crashes`, which are no part of the report.
-    """
-    returned = {name for each in results for name in each.pop("returned", ())}
+    """Return each result in which a rule crashes that returns in none, with the rule's error."""
+    returned = {name for each in results for name in each.get("returned", ())}
     return [
         (each, RuleError(*error))
         for each in results
-        for name, error in each.pop("crashes", {}).items()
+        for name, error in each.get("crashes", {}).items()
         if name not in returned
     ]
 
 
-def _prove_until_refuted(
-    names: list[str], asked: ProofSetup, defect: str | None, jobs: int
+def prove_until_refuted(
+    names: list[str], asked: ProofSetup, defect: str | None, jobs: int, limit: float = math.inf
 ) -> list[Any]:
-    results: dict[str, Plain] = {}
-    with output.progress_line() as show, suppress(_RefutedError):
+    """Return the results of obligations, until one is refuted or they took `limit` CPU seconds."""
+    results: dict[str, Any] = {}
+    with output.progress_line() as show, suppress(_EndError):
 
         def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
             results[result["step"]] = result
             if show is not None:
                 show(f"{len(results)} of {len(names)} obligations, last: {result['step']}")
-            if any(law["refuted"] for law in result["laws"]):
-                raise _RefutedError
+            is_late = sum(each["seconds"] for each in results.values()) >= limit
+            if is_late or any(law["refuted"] for law in result["laws"]):
+                raise _EndError
 
         proof_run.prove_in_parallel(names, asked, defect, jobs, note_result, worker.__name__)
     return [results[name] for name in names if name in results]
@@ -176,7 +200,7 @@ def about(asked: ProofSetup, defect: str | None) -> Plain:
         "target": {
             "theorem": THEOREM,
             "replicas": asked.replicas,
-            "bounds": bounds_of(asked),
+            "bounds": [*bounds_of(asked), *narrowings(Bounds(asked.replicas, asked.segments))],
             "assumptions": list(ASSUMPTIONS),
         },
     }
@@ -191,6 +215,25 @@ def print_theorem(asked: ProofSetup) -> None:
         for line in lines:
             _print_wrapped(f"  {line}", "    ")
     _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
+
+
+def print_narrowings(asked: ProofSetup) -> None:
+    """Print all that narrows an input, and the branches that need no path."""
+    say("each input takes every value of its type, except:")
+    print_lines(f"  {line}" for line in narrowings(Bounds(asked.replicas, asked.segments)))
+    say("some path has to take each branch of the roles, except:")
+    print_lines(f"  {branch}. {reason}" for branch, reason in UNTAKEN.items())
+
+
+def print_lines(lines: Iterable[str]) -> None:
+    """Print lines that may be too long for a screen."""
+    for line in lines:
+        _print_wrapped(line, "      " if line.startswith(" ") else "  ")
+
+
+def is_an_obligation(step: str) -> bool:
+    """Whether a refuted result is about one step from any state, and not about a whole run."""
+    return step != LARGE_RUNS
 
 
 def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
@@ -213,10 +256,8 @@ def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
             say(f"{heading}:")
         for line in lines:
             _print_wrapped(f"  {line}", "      ")
-    say("The state before satisfies the invariant, but it may be one that no run reaches.")
-    say("b1#7 is disk 7 of broker 1, r0/s2 is a segment, and [3, 5) are the offsets 3 and 4.")
-    say('"In truth" is what no node sees: a segment now, and the copies on its listed disks.')
-    say("A message may be older, and name other disks. Any integer can be a broker's number.")
+    say("b1 and b1' are two disks of one broker, r0/s2 is a segment, [3, 5) the offsets 3 and 4.")
+    say('"In truth" is what no node sees. Of the rest, only what the step has read is shown.')
 
 
 def print_run(law: Any) -> None:  # noqa: ANN401 - JSON

@@ -136,6 +136,10 @@ class History(ABC):
 
     settings: Settings
 
+    def is_given(self, _value: object, _range_id: RangeId | None = None) -> bool:
+        """Whether a segment, a topic or a range's log is already known to have been listed so."""
+        return False
+
     @abstractmethod
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how far the segments of a range have come."""
@@ -171,8 +175,15 @@ def majority(formulas: Iterable[Formula]) -> Formula:
     return any_of(*(all_of(*some) for some in combinations(given, len(given) // 2 + 1)))
 
 
+def end_of(span: Span) -> int:
+    """Return the offset after a span's last record, without asking the code under test."""
+    count: int | None = getattr(span.records, "size", None)  # the proof's records have any number
+    return span.start + (len(span.records) if count is None else count)
+
+
 def same_broker(one: object, other: object) -> Formula:
     """Whether two addresses are equal. In the proof, a broker's name is an integer."""
+    one, other = getattr(one, "code", one), getattr(other, "code", other)  # of any string
     if isinstance(one, int) and isinstance(other, int):
         return equal(one, other)
     return one == other
@@ -199,14 +210,18 @@ def removal_requests(
     """Yield each sealed segment of a view, and whether a request covers it and all earlier ones.
 
     One covers a segment if its topic is deleted, or if it is over a limit by a coordinator's clock.
+    This reads only fields. `prove/target/requests.py` shows that they say what clients requested.
     """
-    limits = settings.policy_of(view).retention
+    listed = view.metadata.topics.get(view.name)
+    policy = settings.default_policy
+    if listed is not None and listed.policy is not None:
+        policy = settings.policies.get(listed.policy, policy)
+    limits = policy.retention
     sealed = [(it.id, it.seal) for it in view.logs[range_id].segments if it.seal is not None]
     is_covered: Formula = True
     for place, (segment_id, seal) in enumerate(sealed):
         kept_bytes = sum(later.size for _, later in sealed[place:])
-        is_over = any_of(
-            range_id not in view.metadata.ranges,
+        is_over = range_id not in view.metadata.ranges or any_of(
             limits.max_age_ms is not None
             and ascending(seal.sealed_at + limits.max_age_ms, now - 1),
             limits.max_bytes is not None and ascending(limits.max_bytes, kept_bytes - 1),

@@ -6,7 +6,12 @@ messages. The four `*_steps` modules show that each step of a role makes only su
 and keeps its own state and its messages true. Each of their `obligations` must have a state that
 satisfies its premise.
 
-The guarantees are in `model/network/guarantees.py`; a message without one is an error.
-`substitutes` has the functions that are replaced while the roles run. If the proof is undecided,
-`large_runs` looks for a counterexample on plain values.
+The guarantees are in `model/network/guarantees.py`. `requests` says when a removal was requested,
+and `quorums` covers other numbers of replicas.
+
+`typed` makes the inputs from their types, with the help of `listings` and `arbitrary`. `narrowing`
+lists all that they leave out, and `closure` shows that the results of a step are inputs again.
+`substitutes` has the functions that are replaced while the roles run. `guards` looks for code that
+no path has tried. If the proof is undecided, `large_runs` looks for a counterexample on plain
+values. `last_proof` tells which obligations an edit touches.
 """

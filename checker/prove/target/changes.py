@@ -182,7 +182,7 @@ def a_move_lists_only_a_copy_healed_for_it(it: AnySegment, replicas: tuple[Disk,
 def expire_below(history: AnyHistory, range_id: RangeId, seq: int) -> Changed:
     """Stop listing the segments of a range below a number."""
     last = history.segment(SegmentId(range_id, Sequence(seq - 1)))
-    after = history.changed((range_id.seq,), expired=seq)
+    after = history.changed(last.key[:1], expired=seq)
     return Changed(after, (claim(a_segment_expires_only_on_request, last),))
 
 

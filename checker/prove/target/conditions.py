@@ -65,4 +65,5 @@ def guarantee_of(kind: type) -> Condition:
     """Return the condition that each message of a kind keeps its guarantee."""
     words = re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower()
     sentence = f"{kind.__name__} guarantees: {sentence_of(kind)}"
-    return Condition(f"the_guarantee_of_{words}", _SENT_BY_CLAUSE[kind.__name__], sentence)
+    clause = _SENT_BY_CLAUSE.get(kind.__name__, "TGT-8")  # that of the theorem
+    return Condition(f"the_guarantee_of_{words}", clause, sentence)

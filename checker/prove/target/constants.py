@@ -4,25 +4,69 @@ The proof keeps some collections short. A role that acts otherwise past the 1,00
 pass unnoticed. So each large constant in a role must have been compared with an unknown integer.
 """
 
+import ast
+import sys
 from collections.abc import Collection, Iterator
-from inspect import isclass, isfunction, unwrap
+from functools import cache
+from inspect import getsource, isclass, isfunction, unwrap
 from types import CodeType, FunctionType, ModuleType
 
 from malachi_model.checker.prove.target.lazy import FEW
-from malachi_model.checker.prove.target.substitutes import modules_in
+from malachi_model.checker.support.definitions import definitions
 from malachi_model.reference import target
 from malachi_model.reference.target import ring
 
 
-def untested_constants(compared: Collection[int]) -> list[str]:
-    """Describe each large constant of the roles that is not among those compared with unknowns."""
+def modules_in(package: ModuleType) -> list[ModuleType]:
+    """Return the loaded modules of a package."""
+    prefix = f"{package.__name__}."
+    return [module for name, module in sorted(sys.modules.items()) if name.startswith(prefix)]
+
+
+@cache
+def string_keys() -> tuple[object, ...]:
+    """Return the strings in the tables of the roles, among which any string may be looked up."""
+    tables = (
+        node.keys if isinstance(node, ast.Dict) else node.elts
+        for module in modules_in(target)
+        for node in ast.walk(ast.parse(getsource(module)))
+        if isinstance(node, ast.Dict | ast.Set)
+    )
+    keys = (key.value for table in tables for key in table if isinstance(key, ast.Constant))
+    return tuple(dict.fromkeys(key for key in keys if isinstance(key, str | bytes)))
+
+
+def untested_constants(compared: Collection[int], skipped: Collection[str] = ()) -> list[str]:
+    """Describe each constant that may be a limit beyond the proof, outside `skipped`."""
     # `x < 100` and `x >= 100` are both kept as a comparison with 99.
     tested = {number + near for number in compared for near in (-1, 0, 1)}
+    untested = {pair for pair in large_constants() if abs(pair[1]) not in tested}
     return sorted(
         f"{where} has the constant {number:,}, which the proof never compared with an unknown"
-        for where, number in large_constants()
-        if abs(number) not in tested
+        for where, number in untested | set(_small_limits())
+        if f"target.{where}" not in skipped
     )
+
+
+def _small_limits() -> Iterator[tuple[str, int]]:
+    """Yield small constants as in `[-2:]` and `len(x) - 3`, which the proof may never exceed.
+
+    One that is only compared needs no report, since the comparison has to come out both ways.
+    """
+    for module in modules_in(target):
+        for name, definition in definitions(ast.parse(getsource(module)).body):
+            if isinstance(definition.node, ast.FunctionDef):
+                where = f"{module.__name__.rpartition('.')[2]}.{name}"
+                yield from ((where, it) for it in _limits_in(definition.node, module, least=3))
+
+
+def _limits_in(node: ast.AST, module: ModuleType, least: int) -> Iterator[int]:
+    number = vars(module).get(node.id) if isinstance(node, ast.Name) else vars(node).get("value")
+    if type(number) is int and least <= abs(number) <= FEW + 1:
+        yield number
+    for part in ast.iter_child_nodes(node):
+        if not (isinstance(node, ast.Compare) and isinstance(part, ast.Constant | ast.Name)):
+            yield from _limits_in(part, module, 2 if isinstance(node, ast.Slice) else least)
 
 
 def large_constants() -> set[tuple[str, int]]:

@@ -1,6 +1,8 @@
 """The obligations of a coordinator: what it proposes is safe, however old its knowledge is."""
 
+from functools import partial
 from itertools import combinations
+from typing import Any
 
 from malachi_model.checker.model.network import guarantees
 from malachi_model.checker.model.network.history import (
@@ -9,22 +11,32 @@ from malachi_model.checker.model.network.history import (
     same_broker,
     same_disk,
 )
-from malachi_model.checker.model.network.nodes import Event, crashed
+from malachi_model.checker.model.network.nodes import crashed
 from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.prove.target import arbitrary, changes
-from malachi_model.checker.prove.target.arbitrary import NAME, ROOT
-from malachi_model.checker.prove.target.frontend_steps import require_views
+from malachi_model.checker.prove.target import arbitrary, changes, listings, narrowing
+from malachi_model.checker.prove.target.closure import (
+    a_view_is_kept_under_its_name,
+    require_closure,
+)
 from malachi_model.checker.prove.target.history import key_of
+from malachi_model.checker.prove.target.lazy import changed_fields
+from malachi_model.checker.prove.target.names import NAME, OTHER, ROOT
 from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import build
 from malachi_model.checker.support.formulas import Formula, all_equal, all_of, any_of, ascending
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Start, Tick
-from malachi_model.reference.target.messages import Inventory, MoveReplica, Status
-from malachi_model.reference.target.values import Topic
+from malachi_model.reference.target.messages import (
+    CopyReport,
+    Expire,
+    Inventory,
+    MoveReplica,
+    Status,
+)
+from malachi_model.reference.target.values import Disk, Topic
 from malachi_model.spec.maps import Map
-from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker, SegmentId, TopicName
 
 # What the state of a coordinator guarantees.
 
@@ -62,75 +74,99 @@ def a_move_follows_the_report_of_a_whole_copy(
 
 
 def _any_inventory(
-    scene: Scene, broker: Broker, segment_id: SegmentId, *statuses: Status
+    scene: Scene, disk: Disk, about: SegmentId | None, **report: object
 ) -> Inventory:
-    name = f"inventory {broker}"
-    has_copy = scene.may(f"{name} has a copy")
-    copies = {segment_id: arbitrary.report(scene, name, statuses)} if has_copy else {}
-    inventory = Inventory(arbitrary.disk_on(scene, name, broker), Map(copies))
-    scene.consider(inventory.disk)
+    name = f"inventory {disk.broker}"
+    copies = Map[SegmentId, CopyReport]()
+    if about is not None:
+        copies = copies.set(about, build(scene, CopyReport, f"{name} copy", **report))
+    inventory = build(scene, Inventory, name, disk=disk, copies=copies)
+    scene.consider(disk)
     scene.assume(an_inventory_was_once_true(scene.before, inventory))
     return scene.give(inventory)
 
 
-def _knowledge(scene: Scene) -> tuple[Topic | None, list[Inventory]]:
-    """Return a view and inventories for a tick. Each case varies what one kind of order needs."""
-    case = scene.pick("it knows", "a listing", "one inventory", "two inventories", "no view")
-    if case == "a listing":
-        scene.has_racks = False
-        return arbitrary.view(scene, "view", scene.bounds.segments), []
-    scene.has_retention = False
-    view = arbitrary.view(scene, "view", 1, ("created",))
-    if case == "two inventories":
-        scene.has_racks = False
-        listed = view.logs[ROOT].segments
-        if not listed or listed[0].seal is None:
-            raise ExcludedError("only healing looks at two inventories at once")
-        pair = scene.pick("they are from", *combinations(scene.brokers, 2))
-        statuses = Status.FENCED, Status.DAMAGED
-        return view, [_any_inventory(scene, each, listed[0].id, *statuses) for each in pair]
-    broker, statuses = scene.pick("it is from", *scene.brokers), (*Status,)[:3]
-    inventory = _any_inventory(scene, broker, arbitrary.segment_id(scene, range_id=ROOT), *statuses)
-    return (None if case == "no view" else view), [inventory]
+def _inventory_of(scene: Scene, broker: Broker, about: SegmentId, **report: object) -> Inventory:
+    """Return an inventory of any disk of a broker, with or without a copy of a segment."""
+    disk, has_copy = listings.disk_on(scene, "reported", broker), scene.may(f"b{broker} has a copy")
+    return _any_inventory(scene, disk, about if has_copy else None, **report)
+
+
+def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[Inventory]:
+    case, brokers = scene.case, scene.brokers
+    if case in {narrowing.NO_VIEW, narrowing.ANY_COPY}:
+        range_id = listings.any_range(scene, "reported range")
+        topic, place = scene.pick("it is about and from", (NAME, 0), (NAME, -1), (OTHER, -1))
+        range_id = range_id._replace(topic=topic)
+        disk = listings.disk_on(scene, "reported", brokers[place])
+        return [_any_inventory(scene, disk, listings.segment_id(scene, range_id=range_id))]
+    has_one = case in {narrowing.ONE_INVENTORY, narrowing.WITH_RACKS}
+    if not has_one and case not in {narrowing.TWO_INVENTORIES, narrowing.ALL_INVENTORIES}:
+        return []
+    listed = next(iter(views[NAME].logs[ROOT].segments), None)
+    if listed is None or (case is narrowing.TWO_INVENTORIES and listed.seal is None):
+        raise ExcludedError("another case has this view")
+    if has_one:
+        return [_inventory_of(scene, scene.pick("it is from", *brokers), listed.id)]
+    if case is narrowing.ALL_INVENTORIES:
+        about = listed.id if scene.may("they have a copy") else None
+        status, end = partial(scene.pick, "reported status", *Status), scene.integer("reported end")
+        return [_any_inventory(scene, it, about, status=status, end=end) for it in listed.replicas]
+    inventories = []
+    for broker in scene.pick("they are from", *combinations(brokers, 2)):
+        status = partial(scene.pick, f"status at b{broker}", Status.FENCED, Status.DAMAGED)
+        inventories.append(_inventory_of(scene, broker, listed.id, status=status))
+    return inventories
+
+
+def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
+    def views() -> Map[TopicName, Topic]:
+        if scene.case is narrowing.NO_VIEW or (kind is not Tick and not scene.may("it has a view")):
+            return Map()
+        names = (NAME, OTHER) if scene.case is narrowing.TWO_TOPICS else (NAME,)
+        return Map((name, listings.topic(scene, f"view of {name}", name)) for name in names)
+
+    def inventories() -> Map[Broker, Inventory]:
+        if kind is Tick:
+            found = _inventories_for_a_tick(scene, coordinator.views)
+        else:
+            heard = scene.brokers[: scene.pick("the inventories", 0, 1, 2)]
+            found = [_inventory_of(scene, broker, listings.segment_id(scene)) for broker in heard]
+        return Map((each.disk.broker, each) for each in found)
+
+    def closings() -> Map[SegmentId, Closing]:
+        closing = arbitrary.closing(scene, "closing")
+        return Map({closing.segment.id: closing})
+
+    coordinator: Coordinator = build(
+        scene, Coordinator, "coordinator", views=views, inventories=inventories, closings=closings
+    )
+    return coordinator
 
 
 def take_step(scene: Scene, kind: type) -> None:
     """Let any coordinator take one step on any event of a kind."""
-    closing = arbitrary.closing(scene, "closing", ROOT if kind is Tick else None)
-    before = Coordinator(scene.settings, closings=Map({closing.segment.id: closing}))
-    event: Event
-    if kind is Start:
-        event, before = Start(scene.integer("fresh_id", 0)), crashed(before)  # type: ignore[assignment]
-    elif kind is Tick:
-        view, inventories = _knowledge(scene)
-        views = Map() if view is None else Map({NAME: view})
-        by_broker = Map((each.disk.broker, each) for each in inventories)
-        before = replace(before, views=views, inventories=by_broker)
-        # Suspicion only chooses among moves, and the case of one inventory has every move.
-        is_varied = len(inventories) == 1
-        suspects = arbitrary.suspects(scene, "it suspects") if is_varied else frozenset()
-        event = Tick(scene.integer("now"), suspects)
-    else:
-        event = arbitrary.delivery(scene, kind, "c1")
-    after = scene.step(before, event)
+    before, event = _any_coordinator(scene, kind), arbitrary.event(scene, kind, "c1")
+    after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
-    if isinstance(event, Tick):
-        _note_requests(scene, before, event.now)
-    require_views(scene, *after.views.values())
-    scene.require(a_coordinator_files_by_sender, after.inventories, after.closings)
-    for inventory in after.inventories.values():
-        scene.require_unless_given(an_inventory_was_once_true, inventory)
-    for each in after.closings.values():
-        scene.require_unless_given(arbitrary.a_closing_has_only_answers_to_its_fences, each)
+    if kind is not Start and any(isinstance(message, Expire) for _, message in scene.sends):
+        _note_requests(scene, event.now)
+    new = changed_fields(before, after)
+    inventories = new.get("inventories", Map())
+    scene.require(a_view_is_kept_under_its_name, new.get("views", Map()))
+    scene.require(a_coordinator_files_by_sender, inventories, new.get("closings", Map()))
+    for inventory in inventories.values():
+        if not scene.history.is_given(inventory):
+            scene.require(an_inventory_was_once_true, scene.history, inventory)
     for _, message in scene.sends:
         if isinstance(message, MoveReplica):
             scene.require(a_move_follows_the_report_of_a_whole_copy, scene.history, before, message)
-    scene.require_guarantees(*scene.sends)
+    require_closure(scene)
 
 
-def _note_requests(scene: Scene, coordinator: Coordinator, now: int) -> None:
+def _note_requests(scene: Scene, now: int) -> None:
     """Let the history know which segments are over a limit by this coordinator's clock."""
-    for view in coordinator.views.values():
+    for view in scene.true_topics:
         for range_id in sorted(view.logs):
             for segment_id, is_requested in removal_requests(scene.settings, view, range_id, now):
                 it = scene.history.segment(segment_id)

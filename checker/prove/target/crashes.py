@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from traceback import walk_tb
 
 from malachi_model import reference
-from malachi_model.checker.prove.target.substitutes import modules_in
+from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.search.verdict_cache import track_call
 from malachi_model.checker.support.rule_loader import functions_in
 
@@ -18,6 +18,7 @@ class Returns:
 
     def __init__(self) -> None:
         self.returned: set[str] = set()
+        self.called: set[str] = set()
         self._functions = {
             f"{module.__name__}.{each.__code__.co_qualname}": each
             for module in modules_in(reference)
@@ -43,6 +44,7 @@ class Returns:
         """Note that each function that was called has returned, unless `error` has ended it."""
         ended = self._called.intersection(self.ended_by(error)) if error and self._called else set()
         self.returned |= self._called - ended
+        self.called |= self._called
         self._called.clear()
         for name in ended:
             self._track(name)

@@ -1,6 +1,7 @@
 """A counterexample in a few lines: the event, what the step read and changed, and what it sent."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any
@@ -9,19 +10,25 @@ from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.model.network.history import STATUSES
 from malachi_model.checker.prove.durability.formulas import smt_term
 from malachi_model.checker.prove.durability.implication import Valuation
+from malachi_model.checker.prove.solving import UndecidedError
 from malachi_model.checker.prove.target.conditions import Condition, guarantee_of
-from malachi_model.checker.prove.target.history import AnySegment, Origin, key_of
+from malachi_model.checker.prove.target.history import AnySegment, Origin
 from malachi_model.checker.prove.target.lazy import AnySet, Lazy
+from malachi_model.checker.prove.target.names import NAME, AnyString, string_of
 from malachi_model.checker.prove.target.records import Run
 from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import field_types
 from malachi_model.checker.support.formulas import smtlib
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.values import Disk, RequestId, Segment, Span
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import RangeId, SegmentId
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
 
-_LEFT_OUT = {"settings", "metadata", "name", "version", "ring", "suspects", "frontend", "asker"}
-"""Fields on which no condition depends."""
+_LEFT_OUT = {"settings", "name", "frontend", "asker", "first_disks", "tokens", "first_ring"}
+_LEFT_OUT |= {"attributes", "keyspace_size", "key_start", "key_end", "next_range_seq"}
+"""Fields that would only make the lines longer."""
+_EMPTY = {"{}", "()", "any"}
+SMALL = 9
 MOST_SEGMENTS = 3
 """The history of so many segments is shown."""
 
@@ -29,17 +36,37 @@ MOST_SEGMENTS = 3
 class _Printer:
     """Formats values with the integers of a counterexample."""
 
-    def __init__(self, value_of: Valuation) -> None:
+    def __init__(self, value_of: Valuation, brokers: int) -> None:
         self.value_of = value_of
+        self.terms: dict[str, int] = {}
+        """The integers that were shown, with their values."""
+        self._brokers = list(range(1, brokers + 1))
+        self._disks: dict[str, list[int]] = {}
+        self._clients: list[int] = []
 
-    def number(self, value: Any) -> int:  # noqa: ANN401 - an integer, or a broker
+    def number(self, value: Any) -> int:  # noqa: ANN401 - an integer
         """Return the value of an integer."""
-        return self.value_of(smt_term(value))
+        term = smt_term(value)
+        self.terms[term] = self.value_of(term)
+        return self.terms[term]
+
+    def _place(self, known: list[int], value: Any) -> int:  # noqa: ANN401 - an integer
+        """Number the values that stand for names, in the order in which they are shown."""
+        number = self.value_of(smt_term(value))
+        if number not in known:
+            known.append(number)
+        return known.index(number)
+
+    def _string(self, value: AnyString) -> str:
+        plain = string_of(self.value_of(smt_term(value.code)))
+        return plain or f"p{self._place(self._clients, value.code) + 1}"
 
     def text(self, value: Any) -> str:  # noqa: ANN401, C901, PLR0911 - one case for each kind
         """Format any value. Of a lazy one, only the fields that the step has read are shown."""
         if type(value) is Lazy:
-            return self._record(value.lazy_kind, {**value.lazy_drawn, **value.lazy_changes})
+            return self._record(value.lazy_kind, _fields_of(value))
+        if type(value) is AnyString:
+            return self._string(value)
         match value:
             case None | bool() | str() | bytes():
                 return str(value)
@@ -48,11 +75,13 @@ class _Printer:
             case Enum():
                 return str(value.value)
             case Disk(broker, disk_id):
-                return f"b{self.text(broker)}#{self.text(disk_id)}"
+                name = self.address(broker)
+                return name + "'" * self._place(self._disks.setdefault(name, []), disk_id)
             case RequestId(client, number):
-                return f"{client}.{self.text(number)}"
+                return f"{self.text(client)}.{self.text(number)}"
             case RangeId():
-                return f"r{self.text(value.seq)}"
+                topic = "" if value.topic == NAME else f"{value.topic}/"
+                return f"{topic}r{self.text(value.seq)}"
             case SegmentId(range_id, seq):
                 return f"{self.text(range_id)}/s{self.text(seq)}"
             case Origin(source, offset):
@@ -64,7 +93,9 @@ class _Printer:
 
     def address(self, to: object) -> str:
         """Format the name of a node. That of a broker is an integer."""
-        return to if isinstance(to, str) else f"b{self.text(to)}"
+        if type(to) is AnyString:
+            return "the one who asked"
+        return to if isinstance(to, str) else f"b{self._place(self._brokers, to) + 1}"
 
     def _stretch(self, value: Segment | Span | Run) -> str:
         if isinstance(value, Run):
@@ -93,24 +124,30 @@ class _Printer:
         if is_dataclass(value):
             return self._record(type(value), _fields_of(value))
         if isinstance(value, Map):
-            pairs = (f"{self.text(key)}: {self.text(each)}" for key, each in value.items())
+            texts = ((key, self.text(each)) for key, each in value.items())
+            pairs = (f"{self.text(key)}: {text}" for key, text in texts if text != "any")
             return f"{{{', '.join(pairs)}}}"
         if isinstance(value, tuple | list | frozenset):
             return f"({', '.join(map(self.text, value))})"
         return "any" if isinstance(value, AnySet) else type(value).__name__
 
     def _record(self, kind: type, values: Mapping[str, object]) -> str:
-        shown = (f"{name}={self.text(it)}" for name, it in values.items() if name not in _LEFT_OUT)
+        if not values and field_types(kind):
+            return "any"
+        shown = (f"{name}={text}" for name, text in self._texts(kind, values).items())
         return f"{kind.__name__}({', '.join(shown)})"
 
-    def state(self, node: Any) -> dict[str, str]:  # noqa: ANN401 - any role's state
-        """Format the fields of a node that are not empty."""
-        shown = {
-            name: self.text(value)
-            for name, value in _fields_of(node).items()
-            if name not in _LEFT_OUT
+    def _texts(self, kind: type, values: Mapping[str, object]) -> dict[str, str]:
+        texts = {
+            name: self.address(values[name]) if hint is Broker else self.text(values[name])
+            for name, hint in field_types(kind).items()
+            if name in values and name not in _LEFT_OUT
         }
-        return {name: text for name, text in shown.items() if text not in {"{}", "()"}}
+        return {name: text for name, text in texts.items() if text not in _EMPTY}
+
+    def state(self, node: object) -> dict[str, str]:
+        """Format the fields of a node that are not empty."""
+        return self._texts(node.__class__, _fields_of(node))
 
     def history(self, it: AnySegment) -> str:
         """Format what no node knows: the true state of a segment and of its listed copies."""
@@ -135,6 +172,8 @@ class _Printer:
 
 
 def _fields_of(value: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
+    if type(value) is Lazy:
+        return {**value.lazy_drawn, **value.lazy_changes}
     return {each.name: getattr(value, each.name) for each in fields(value)}
 
 
@@ -142,28 +181,56 @@ def _histories(scene: Scene, printer: _Printer) -> Iterator[str]:
     """Yield the history of each named segment. The one that the event is about comes first."""
     subject = scene.draw.made.get("segment.id")
     ordered = sorted(scene.segment_ids, key=lambda each: each is not subject)
-    bystander = scene.draw.made.get("other.id")
-    by_key = {tuple(map(printer.number, key_of(it))): it for it in ordered if it is not bystander}
+    by_key = {printer.text(it): it for it in ordered}
     for segment_id in [*by_key.values()][:MOST_SEGMENTS]:
         yield printer.history(scene.before.segment(segment_id))
 
 
 def counterexample_json(
-    name: str, scene: Scene, broken: Condition, value_of: Valuation
+    name: str,
+    scene: Scene,
+    broken: Condition,
+    value_of: Valuation,
+    solve: Callable[[Iterable[str]], Valuation | None],
 ) -> dict[str, object]:
-    """Describe the step that breaks a condition, as a dict for JSON."""
-    printer = _Printer(value_of)
-    before, changes = list(_histories(scene, printer)), []
+    """Describe the step that breaks a condition, with numbers that are small where they can be.
+
+    `solve` returns a counterexample in which some further formulas hold, if there is one.
+    """
+    granted: list[str] = []
+    tried: set[str] = set()
+    while True:
+        printer = _Printer(value_of, len(scene.brokers))
+        shown = _described(name, scene, broken, printer)
+        terms = [term for term in printer.terms if term not in tried]
+        if not terms:
+            return shown
+        tried.update(terms)
+        groups = [[f"(<= 0 {term} {SMALL})" for term in terms]]
+        with suppress(UndecidedError):
+            while groups:
+                wishes = groups.pop()
+                if found := solve([*granted, *wishes]):
+                    value_of, granted = found, [*granted, *wishes]
+                elif len(wishes) > 1:
+                    groups += [wishes[1::2], wishes[::2]]
+
+
+def _described(name: str, scene: Scene, broken: Condition, printer: _Printer) -> dict[str, object]:
+    before = [f"{what}: {printer.text(value)}" for what, value in scene.arguments.items()]
+    changes = []
     if scene.event is not None:
         event = scene.event.message if isinstance(scene.event, Delivery) else scene.event
+        before += [f"event: {printer.text(event)}", f"settings: {printer.text(scene.settings)}"]
         old, new = map(printer.state, scene.states)
-        before = [f"event: {printer.text(event)}", *before]
         before += [f"{field}: {text}" for field, text in old.items()]
         changed = (field for field in {**old, **new} if old.get(field) != new.get(field))
         changes = [f"{field}: {new.get(field, 'none')}" for field in changed]
-    guaranteeing = [send for send in scene.sends if GUARANTEES[type(send.message)] is not None]
-    blamed = [send for send in guaranteeing if guarantee_of(type(send.message)) == broken]
-    sent = {printer.text(message): to for to, message in reversed(blamed or guaranteeing)}
+    if not scene.arguments:
+        before += _histories(scene, printer)
+    guaranteeing = [send for send in scene.sends if send.message.__class__ in GUARANTEES]
+    blamed = [send for send in guaranteeing if guarantee_of(send.message.__class__) == broken]
+    sent = {printer.text(message): to for to, message in reversed(blamed or scene.sends)}
     after = [f"sends to {printer.address(to)}: {text}" for text, to in reversed(sent.items())]
     return {
         "label": f"{name}: {broken.sentence}",

@@ -2,41 +2,45 @@
 
 from typing import Any
 
-from malachi_model.checker.model.network.guarantees import was_listed, was_topic
 from malachi_model.checker.model.network.history import History
-from malachi_model.checker.model.network.nodes import Event, crashed
-from malachi_model.checker.prove.target import arbitrary
-from malachi_model.checker.prove.target.arbitrary import LEFT, NAME, ROOT
-from malachi_model.checker.prove.target.lazy import changed_fields, lazy
+from malachi_model.checker.model.network.nodes import crashed
+from malachi_model.checker.prove.target import arbitrary, listings, requests
+from malachi_model.checker.prove.target.closure import (
+    a_view_is_kept_under_its_name,
+    require_closure,
+)
+from malachi_model.checker.prove.target.lazy import changed_fields, is_kept
+from malachi_model.checker.prove.target.narrowing import Varies
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.support.formulas import Formula, all_of, equal
-from malachi_model.reference.target.events import Delivery, Start, Tick
+from malachi_model.checker.prove.target.typed import build
+from malachi_model.checker.support.formulas import Formula, ascending
+from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
-from malachi_model.reference.target.messages import Consume, Operation, Produce, Request, Roll
-from malachi_model.reference.target.values import RequestId, Segment, Topic
+from malachi_model.reference.target.messages import (
+    Consume,
+    Fenced,
+    Operate,
+    Produce,
+    Request,
+    Response,
+    Roll,
+    Served,
+)
+from malachi_model.reference.target.values import RequestId, Segment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Page, RangeId
+from malachi_model.spec.vocabulary import Cursor, Page, RangeId
 
 # What the state of a frontend guarantees.
 
 
-def a_view_was_once_true(history: History, view: Topic) -> Formula:
-    """[TGT-37] A node keeps a view as a vnode has sent it."""
-    return was_topic(history, view)
-
-
-def a_job_has_a_segment_that_was_listed(history: History, segment: Segment) -> Formula:
-    """[TGT-39] A job waits for a segment as a vnode once listed it."""
-    return was_listed(history, segment)
-
-
-def a_job_keeps_its_request(
-    history: History, key: RequestId, job: Job, asked: Operation
-) -> Formula:
-    """[TGT-36] A job has the id and the operation of its request. A batch is not empty."""
-    is_batch = not isinstance(asked, Produce) or history.is_batch_of(key, asked.records)
-    return all_of(equal(key.number, job.request.number), job.operation is asked, is_batch)
+def a_job_keeps_its_request(history: History, key: RequestId, job: Job, asked: object) -> Formula:
+    """[TGT-36] A job has the id and the operation of its request, whose arguments are valid."""
+    if key != job.request or job.operation is not asked:
+        return False
+    if isinstance(asked, Consume) and isinstance(asked.cursor, Cursor):
+        return ascending(0, asked.cursor.source)
+    return not isinstance(asked, Produce) or history.is_batch_of(key, asked.records)
 
 
 def a_roll_waits_for_a_head(job: Job) -> Formula:
@@ -46,94 +50,82 @@ def a_roll_waits_for_a_head(job: Job) -> Formula:
 
 def a_job_holds_no_records_back(page: Page) -> Formula:
     """[TGT-42] A consume that goes on has only a cursor and skips, and no records yet."""
-    return not page.records
+    cursor = page.cursor
+    return not page.records and isinstance(cursor, Cursor) and ascending(0, cursor.source)
 
 
 # Any frontend.
 
 
-def _any_job(scene: Scene) -> Job:
-    request = arbitrary.request(scene, "job")
+def _any_job(scene: Scene, name: str, kind: type) -> Job:
+    def operation() -> object:
+        return arbitrary.operation(scene, f"{name}.operation", job.request, is_checked=True)
 
     def segment() -> Segment | None:
-        if not scene.may("the job has a segment"):
+        if not scene.may(f"{name} has a segment"):
             return None
-        choose = arbitrary.head if isinstance(job.operation, Roll) else arbitrary.segment
-        found = choose(scene, "job.segment")
-        scene.assume(a_job_has_a_segment_that_was_listed(scene.before, found))
-        return scene.give(found)
+        choose = listings.head if isinstance(job.operation, Roll) else listings.segment
+        return choose(scene, f"{name}.segment")
 
     def page() -> Page | None:
-        return Page((), arbitrary.cursor(scene, "page")) if scene.may("it has a page") else None
+        if not scene.may(f"{name} has a page"):
+            return None
+        cursor = arbitrary.cursor(scene, f"{name}.page.cursor", 0)
+        return build(scene, Page, f"{name}.page", records=(), cursor=cursor, skips=())
 
-    job = lazy(
-        Job,
-        request=lambda: request,
-        operation=lambda: arbitrary.operation(scene, request),
-        ticks=lambda: scene.integer("job.ticks"),
-        segment=segment,
-        silence=lambda: scene.integer("job.silence"),
-        given_up=lambda: (
-            arbitrary.segment_id(scene, "given_up") if scene.may("it has given up") else None
-        ),
-        closing=lambda: arbitrary.closing(scene) if scene.may("it is closing") else None,
-        view=lambda: arbitrary.view(scene, "job.view", 1) if scene.may("it has a view") else None,
-        page=page,
-    )
+    narrowed: dict[str, object] = {"operation": operation, "segment": segment, "page": page}
+    if Varies.JOBS not in scene.case.varies:
+        narrowed |= {"given_up": None, "closing": None}
+        narrowed |= {} if kind is Served else {"segment": None}
+    job: Job = build(scene, Job, name, **narrowed)
     return job
 
 
+def _any_jobs(scene: Scene, kind: type) -> list[Job]:
+    """Return a job that the event may be about, and one of another client."""
+    job = _any_job(scene, "job", kind)
+    if kind in {Tick, Fenced}:  # which go through all jobs
+        return [job]
+    other = _any_job(scene, "other job", kind)
+    client, clients = other.request.client, (job.request.client, arbitrary.request(scene).client)
+    scene.draw.assume(lambda: client not in clients)
+    return [job, other]
+
+
 def take_step(scene: Scene, kind: type) -> None:
-    """Let any frontend with one job take one step on any event of a kind."""
-    job = _any_job(scene)
-    has_cache = kind is not Request or scene.may("a view is cached")
-    views = Map({NAME: arbitrary.view(scene, "cached", 2)}) if has_cache else Map()
-    is_first = kind is Request and scene.may("it is the client's first request")
-    taken: Map[str, int] = Map() if is_first else Map(p1=scene.integer("taken"))
-    suspects = arbitrary.suspects(scene, "it suspected")
-    front = Frontend(scene.settings, taken, frozenset(), suspects, views, Map({job.request: job}))
+    """Let any frontend take one step on any event of a kind."""
+    jobs = _any_jobs(scene, kind)
+    before = build(scene, Frontend, "frontend", jobs=Map((job.request, job) for job in jobs))
+    event = arbitrary.event(scene, kind, "f1")
+    scene.sources = lambda: _sources(jobs[0])
+    after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
-    event: Event
-    if kind is Start:
-        event, front = Start(scene.integer("fresh_id", 0)), crashed(front)  # type: ignore[assignment]
-    elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
-    else:
-        event = arbitrary.delivery(scene, kind, "f1")
-    asked: Any = event.message if isinstance(event, Delivery) and kind is Request else job
-    scene.sources = lambda: _sources(asked.operation)
-    after = scene.step(front, event)
+    def asked(request: RequestId) -> object:
+        """Return the operation that a client has sent with a request, if the frontend knows it."""
+        known = [event.message, *jobs] if kind is Request else jobs
+        return next((each.operation for each in known if each.request == request), None)
 
-    require_views(scene, *after.views.values())
-    for request, each in after.jobs.items():
-        if each is not job or request is not job.request:
-            _require_job(scene, request, each, changed_fields(job, each), asked)
-    scene.require_guarantees(*scene.sends)
+    if not is_kept(before, after, "views"):
+        scene.require(a_view_is_kept_under_its_name, after.views)
+    for request, job in after.jobs.items():
+        new = changed_fields(before.jobs.get(request), job)
+        if new.keys() & {"request", "operation"}:
+            scene.require(a_job_keeps_its_request, scene.history, request, job, asked(request))
+        if new.keys() & {"segment", "operation"}:
+            scene.require(a_roll_waits_for_a_head, job)
+        if new.get("page") is not None:
+            scene.require(a_job_holds_no_records_back, new["page"])
+    for _, sent in scene.sends:
+        if isinstance(sent, Operate):
+            scene.require(requests.a_command_is_that_of_its_client, event, sent, asked)
+        elif isinstance(sent, Response):
+            scene.require(requests.only_the_vnode_confirms_a_command, event, sent, asked)
+    require_closure(scene, may_send=(Operate, Response))
 
 
-def _sources(operation: Operation) -> tuple[RangeId, ...]:
-    if not isinstance(operation, Consume):
+def _sources(job: Job) -> tuple[RangeId, ...]:
+    """Return the ranges that a consume reads: the ancestors of its range, and that range."""
+    if not isinstance(job.operation, Consume) or job.view is None:
         return ()
-    return (ROOT, LEFT) if operation.range_id == LEFT else (ROOT,)
-
-
-def require_views(scene: Scene, *views: Topic | None) -> None:
-    """Claim that the views which a node keeps were once true."""
-    for view in views:
-        scene.require_unless_given(a_view_was_once_true, view)
-
-
-def _require_job(
-    scene: Scene, request: RequestId, job: Job, new: dict[str, Any], asked: Job | Request
-) -> None:
-    if request is not asked.request or new.keys() & {"request", "operation"}:
-        scene.require(a_job_keeps_its_request, scene.history, request, job, asked.operation)
-    scene.require_unless_given(a_job_has_a_segment_that_was_listed, new.get("segment"))
-    scene.require_unless_given(
-        arbitrary.a_closing_has_only_answers_to_its_fences, new.get("closing")
-    )
-    require_views(scene, new.get("view"))
-    if "segment" in new:
-        scene.require(a_roll_waits_for_a_head, job)
-    if new.get("page") is not None:
-        scene.require(a_job_holds_no_records_back, new["page"])
+    block = job.view.metadata.ranges.get(job.operation.range_id)
+    return () if block is None else (*block.parents, job.operation.range_id)

@@ -1,7 +1,7 @@
 """Any history of a cluster, as unknown functions of segments and disks, and changes to it."""
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -14,6 +14,7 @@ from malachi_model.checker.model.network.history import (
 from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.target.lazy import Lazy
+from malachi_model.checker.prove.target.names import NAME, code_of
 from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of
 from malachi_model.checker.support.formulas import (
     Formula,
@@ -27,8 +28,8 @@ from malachi_model.checker.support.formulas import (
 from malachi_model.reference.target.values import Disk, RequestId, Settings, Span
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
 
-WATCHED = unknown("watched request")
-"""The number of the one request whose batch the history follows. It can be any."""
+WATCHED = (unknown("watched client"), unknown("watched number"))
+"""The one request whose batch the history follows. It can be any."""
 Key = tuple[Any, ...]
 
 
@@ -69,14 +70,24 @@ def any_value(name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a fo
 
 def key_of(segment_id: SegmentId) -> Key:
     """Return the arguments by which the functions know a segment."""
-    return segment_id.range_id.seq, segment_id.seq
+    return range_key(segment_id.range_id), segment_id.seq
+
+
+def range_key(range_id: RangeId) -> int:
+    """Return the integer by which the functions know a range. The other topic's are negative."""
+    return range_id.seq if range_id.topic == NAME else -1 - range_id.seq
+
+
+def request_key(request: RequestId) -> Key:
+    """Return the arguments by which the functions know a request."""
+    return code_of(request.client), request.number
 
 
 def batch_size(piece: Piece) -> int:
     """Return how many bytes a part of a request's batch takes."""
     assert isinstance(piece.source, RequestId)
-    number, end = piece.source.number, piece.first + piece.length
-    return integer_of("batch_bytes", number, end) - integer_of("batch_bytes", number, piece.first)
+    key, end = request_key(piece.source), piece.first + piece.length
+    return integer_of("batch_bytes", *key, end) - integer_of("batch_bytes", *key, piece.first)
 
 
 @dataclass(frozen=True)
@@ -88,6 +99,8 @@ class AnyHistory(History):
     """The segments that the current obligation has named so far."""
     sources: Callable[[], Sequence[RangeId]] = tuple
     """Returns the ranges that the consume of the current obligation reads."""
+    given: Mapping[int, tuple[object, RangeId | None]] = field(default_factory=dict)
+    """See `Scene.give`."""
     base: Callable[..., Any] = any_value
     changes: tuple[Change, ...] = ()
     write: Write | None = None
@@ -105,9 +118,14 @@ class AnyHistory(History):
         changes = (Change(name, key, value) for name, value in values.items())
         return replace(self, changes=(*self.changes, *changes))
 
+    def is_given(self, value: object, range_id: RangeId | None = None) -> bool:
+        """Whether a value is an input. A lemma shows that its invariant outlasts each change."""
+        return id(value) in self.given and self.given[id(value)][1] == range_id
+
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how far the segments of a range have come."""
-        return RangeHistory(*(self.value(name, range_id.seq) for name in RangeHistory._fields))
+        key = range_key(range_id)
+        return RangeHistory(*(self.value(name, key) for name in RangeHistory._fields))
 
     def segment(self, segment_id: SegmentId) -> "AnySegment":
         """Return the history of a segment."""
@@ -124,11 +142,11 @@ class AnyHistory(History):
 
     def is_watched(self, request: RequestId) -> Formula:
         """Whether this is the request whose batch the history follows."""
-        return equal(request.number, WATCHED)
+        return all_equal(request_key(request), WATCHED)
 
     def count_of(self, request: RequestId) -> int:
         """Return how many records a request produces."""
-        return integer_of("count", request.number)
+        return int_of(any_value("count", *request_key(request)))
 
     def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> Formula:
         """Whether these are all records of a request, and at least one."""
@@ -200,7 +218,7 @@ class AnySegment(SegmentHistory):
     def watched(self) -> tuple[Formula, int, int]:
         """Whether the watched batch is written, and if so its first offset and its end."""
         is_placed, place = (self.history.value(name, *self.key) for name in ("is_placed", "place"))
-        return is_placed, place, place + integer_of("count", WATCHED)
+        return is_placed, place, place + any_value("count", *WATCHED)
 
     def splits_no_batch(self, end: int) -> Formula:
         """Whether the watched batch lies wholly below or wholly above an offset."""
@@ -231,6 +249,8 @@ class AnySegment(SegmentHistory):
         if type(read) is not Lazy or read.lazy_changes.keys() != {"offset"}:
             return False
         origin: Any = record.value
+        if not isinstance(origin, Origin):
+            return False
         return self._has_at(Piece(origin.source, origin.offset, 1), int_of(record.offset))
 
     def _has_at(self, piece: Piece, offset: int) -> Formula:
@@ -252,4 +272,4 @@ def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`
 
 
 def _is_same_request(one: RequestId, other: RequestId) -> Formula:
-    return one.client == other.client and equal(one.number, other.number)
+    return all_equal(request_key(one), request_key(other))

@@ -19,14 +19,15 @@ from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.model.network.wording import step_text
-from malachi_model.checker.prove.target.arbitrary import NAME, ROOT
 from malachi_model.checker.prove.target.constants import large_constants
 from malachi_model.checker.prove.target.lazy import FEW
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.target.messages import Consume, Operation, Produce, Roll
 from malachi_model.reference.target.values import Disk, RequestId, Settings
-from malachi_model.spec.vocabulary import START, Broker, Record
+from malachi_model.spec.vocabulary import START, Broker, RangeId, Record, Sequence, TopicName
 
+NAME = TopicName("t")
+ROOT = RangeId(NAME, Sequence(0))
 LARGE_RUNS = "runs with large sizes"
 """The name under which a worker is asked for these runs, and under which they are reported."""
 _JUDGED: tuple[Callable[..., Any], ...] = (

@@ -3,9 +3,13 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
+from malachi_model.checker.prove.durability.formulas import integer_if
+from malachi_model.checker.prove.integers import is_symbolic
 from malachi_model.checker.prove.paths import active_draw
+from malachi_model.checker.support.formulas import Formula, all_of, equal
+from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.values import replace
 
 Value = TypeVar("Value")
@@ -16,48 +20,93 @@ FEW = 4
 class Lazy:
     """Stands for a frozen dataclass. Each field is made by a function when it is first read."""
 
-    def __init__(self, kind: type, makers: Mapping[str, Callable[[], object]]) -> None:
+    def __init__(
+        self,
+        kind: type,
+        makers: Mapping[str, Callable[[], object]],
+        drawn: dict[str, object],
+        changes: Mapping[str, object] | None = None,
+    ) -> None:
         self.lazy_kind = kind
         self.lazy_makers = makers
-        self.lazy_drawn: dict[str, object] = {}
-        """The fields that were read. All changed copies of the value share them."""
-        self.lazy_changes: Mapping[str, object] = {}
+        self.lazy_drawn = drawn
+        """The fields that are made. All changed copies of the value share them."""
+        self.lazy_changes = changes or {}
+        vars(self).update(drawn, **self.lazy_changes)
 
     __class__ = property(lambda self: self.lazy_kind)  # what isinstance and match answer by
 
     def __getattr__(self, name: str) -> object:
-        if name in self.lazy_changes:
-            return self.lazy_changes[name]
         if name in self.lazy_makers:
             if name not in self.lazy_drawn:
                 self.lazy_drawn[name] = self.lazy_makers[name]()
+            vars(self)[name] = self.lazy_drawn[name]
             return self.lazy_drawn[name]
-        member = getattr(self.lazy_kind, name)
-        return member.__get__(self) if hasattr(member, "__get__") else member
+        for base in self.lazy_kind.__mro__:
+            if name in vars(base):
+                member = vars(base)[name]
+                return member.__get__(self, base) if hasattr(member, "__get__") else member
+        raise AttributeError(f"{self.lazy_kind.__name__} has no attribute {name}")
 
     def __eq__(self, other: object) -> bool:
-        if self is other or not isinstance(other, self.lazy_kind):
-            return self is other
-        return all(getattr(self, name) == getattr(other, name) for name in self.lazy_makers)
+        return integer_if(_sameness(self, other), 1, 0) == 1  # two paths, not one for each field
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
-def lazy(kind: type[Value], **makers: Callable[[], object]) -> Value:
-    """Return a value of a dataclass, with a function for each field. A new field is an error."""
-    missing = {each.name for each in fields(cast("Any", kind))} - makers.keys()
-    if missing:
-        raise TypeError(f"the proof cannot choose {kind.__name__}.{min(missing)}")
-    return cast("Value", Lazy(kind, makers))
+def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one case for each kind
+    """Return the formula that two values are equal."""
+    if one is other:
+        return True
+    if type(one) is Lazy:
+        if other.__class__ is not one.lazy_kind:
+            return False
+        parts: list[Formula] = []
+        for name in (each.name for each in fields(one.lazy_kind) if each.compare):
+            if False not in parts and not is_kept(one, other, name):
+                parts.append(_sameness(getattr(one, name), getattr(other, name)))
+        return all_of(*parts)
+    if type(one) is type(other):
+        if type(one) is RequestId:
+            return all_of(*map(_sameness, one, other))
+        if isinstance(one, str) and hasattr(one, "code"):  # see `names.AnyString`
+            return equal(one.code, other.code)
+        if is_symbolic(one):
+            return equal(one, other)
+    return bool(one == other)
 
 
-def lazy_replace(value: Any, /, **changes: object) -> object:  # noqa: ANN401 - any dataclass
+def lazy_replace(value: Any, /, **changes: object) -> Any:  # noqa: ANN401 - any dataclass
     """Act like `replace`, but leave the other fields of a lazy value unread."""
     if type(value) is not Lazy:
         return replace(value, **changes)
-    changed = Lazy(value.lazy_kind, value.lazy_makers)
-    changed.lazy_drawn, changed.lazy_changes = value.lazy_drawn, {**value.lazy_changes, **changes}
-    return changed
+    for name in changes.keys() - value.lazy_makers.keys() - value.lazy_drawn.keys():
+        raise TypeError(f"{value.lazy_kind.__name__} has no field {name}")
+    changes = {**value.lazy_changes, **changes}
+    return Lazy(value.lazy_kind, value.lazy_makers, value.lazy_drawn, changes)
+
+
+def is_lazy(value: object) -> bool:
+    """Whether a value may have fields that are not chosen yet."""
+    return type(value) is Lazy
+
+
+def settled(value: Value) -> Value:
+    """Return a real instance with all fields of a value that may be lazy."""
+    return value.__class__(**changed_fields(None, value))
+
+
+def is_kept(before: object, after: object, field: str) -> bool:
+    """Whether a field is the very same in two values. An unchanged lazy one stays unread."""
+    if type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn:  # noqa: SIM102 - two questions
+        if field not in before.lazy_changes and field not in after.lazy_changes:
+            return True
+    return getattr(before, field) is getattr(after, field)
+
+
+def either_answer(question: str) -> bool:
+    """Return yes on some paths and no on others, but always the same on one path."""
+    return active_draw().once(question, lambda draw: draw.pick(question, (False, True)))
 
 
 def changed_fields(before: object, after: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
@@ -76,9 +125,9 @@ class AnySet(AbstractSet[object]):
         self.name, self.brokers, self.members = name, brokers, members
 
     def __contains__(self, broker: object) -> bool:
-        name = f"{self.name} b{broker}"
-        return broker in self.members or active_draw().once(
-            name, lambda draw: draw.pick(name, (False, True))
+        plain = next((each for each in self.brokers if each == broker), None)
+        return plain is not None and (
+            plain in self.members or either_answer(f"{self.name} has b{plain}")
         )
 
     def __iter__(self) -> Iterator[object]:
@@ -104,8 +153,7 @@ class Few(int):
     def _is_past(self, other: object) -> bool:
         if type(other) is not int or other <= max(FEW, int(self)):
             return False
-        name = f"a collection has more than {other} entries"
-        return active_draw().once(name, lambda draw: draw.pick(name, (False, True)))
+        return either_answer(f"a collection has more than {other} entries")
 
     def __gt__(self, other: int) -> bool:
         return self._is_past(other) or int(self) > other

@@ -9,24 +9,42 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, cast
 
-from malachi_model.checker.model.network.guarantees import GUARANTEES, keeps_guarantee, was_topic
+from malachi_model.checker.model.network.guarantees import GUARANTEES, keeps_guarantee
 from malachi_model.checker.model.network.history import OPEN, REMOVED, CopyHistory, same_disk
-from malachi_model.checker.prove.target import arbitrary, changes, invariant, store_steps
-from malachi_model.checker.prove.target.arbitrary import ROOT, SUBJECT
+from malachi_model.checker.prove.target import (
+    arbitrary,
+    changes,
+    invariant,
+    listings,
+    store_steps,
+    vnode_steps,
+)
 from malachi_model.checker.prove.target.changes import Changed
 from malachi_model.checker.prove.target.history import AnySegment, key_of
 from malachi_model.checker.prove.target.lazy import lazy_replace
+from malachi_model.checker.prove.target.listings import SUBJECT
+from malachi_model.checker.prove.target.names import OWNER, ROOT, SUCCESSOR
+from malachi_model.checker.prove.target.narrowing import Case, Varies
 from malachi_model.checker.prove.target.records import Piece
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.vnode_steps import a_vnode_lists_the_history, any_log
-from malachi_model.checker.support.formulas import all_equal, all_of, ascending, equal, negation
-from malachi_model.reference.target.messages import Message, Response, Send, Status, View
-from malachi_model.reference.target.values import Disk, Log
+from malachi_model.checker.prove.target.typed import field_types
+from malachi_model.checker.prove.target.vnode_steps import a_vnode_lists_the_history, current_log
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_equal,
+    all_of,
+    ascending,
+    equal,
+    negation,
+)
+from malachi_model.reference.target.messages import Message, Response, Send, Status
+from malachi_model.reference.target.values import Disk, Log, Settings
+from malachi_model.reference.target.vnode import Vnode, first_state
 from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placement
 
 
 def _any_segment(scene: Scene, name: str) -> AnySegment:
-    return scene.before.segment(arbitrary.segment_id(scene, name, arbitrary.any_range(scene, name)))
+    return scene.before.segment(listings.segment_id(scene, name))
 
 
 def _any_disk(scene: Scene, name: str) -> Disk:
@@ -80,12 +98,13 @@ BY_A_VNODE = ("a segment opens", "a segment is sealed", "a replica moves", "segm
 
 def keep_everything(name: str, scene: Scene) -> None:
     """Claim that a change keeps one thing true. Each execution path takes another."""
+    scene.case = Case("one segment", Varies(0), 1)
     it = _any_segment(scene, "changed")
     changed = CHANGES[name](scene, it)
     scene.assume(*(each.formula for each in changed.conditions))
-    scene.history = changed.history
+    scene.history = replace(changed.history, given={})  # that inputs stay true is to be shown
     scene.assume(*scene.invariant_of(it.id))
-    kinds = [kind for kind, guarantee in GUARANTEES.items() if guarantee is not None]
+    kinds = list(GUARANTEES)
     kept = scene.pick("it keeps", "the invariant", "a copy", "a pending answer", "a log", *kinds)
     if isinstance(kept, type):
         _keep_guarantee(scene, kept)
@@ -94,11 +113,11 @@ def keep_everything(name: str, scene: Scene) -> None:
     elif kept == "a log":
         # The vnode that makes a change shows in its own step that it lists the result.
         scene.assume(name not in BY_A_VNODE or negation(equal(it.key[0], ROOT.seq)))
-        log = any_log(scene, ROOT, 1)
+        log = current_log(scene, "log", ROOT, 1)
         scene.require(a_vnode_lists_the_history, scene.history, ROOT, log)
     elif kept == "a pending answer":
-        segment_id = arbitrary.segment_id(scene, range_id=ROOT)
-        waiter = store_steps.any_waiter(scene, segment_id)
+        segment_id = listings.segment_id(scene, range_id=ROOT)
+        waiter = store_steps.any_waiter(scene, SUBJECT)
         scene.require(
             store_steps.a_pending_answer_waits_for_its_batch, scene.history, segment_id, waiter
         )
@@ -107,7 +126,7 @@ def keep_everything(name: str, scene: Scene) -> None:
 
 
 def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
-    segment_id, disk = arbitrary.segment_id(scene, range_id=ROOT), _any_disk(scene, "bystander")
+    segment_id, disk = listings.segment_id(scene, range_id=ROOT), _any_disk(scene, "bystander")
     if is_by_store:
         is_own = same_disk(disk, _any_disk(scene, "store"))
         scene.assume(negation(all_of(is_own, all_equal(changed.key, key_of(segment_id)))))
@@ -121,22 +140,19 @@ def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
 
 def _keep_guarantee(scene: Scene, kind: type) -> None:
     to: Any = scene.integer("addressee")
-    segment_id = arbitrary.segment_id(scene, range_id=ROOT)
+    segment_id = listings.segment_id(scene, range_id=ROOT)
     message: Message
-    if kind is View:
-        message = View(None, arbitrary.view(scene, "view", 1, ("created",)))
-        scene.assume(was_topic(scene.before, message.topic))
-    elif kind is Response:
+    if kind is Response:
         first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
         _, record = scene.one_of(Piece(segment_id, first, 1))
         page = Page((cast("Any", lazy_replace(record, offset=last)),), Cursor(0, last))
         result: Any = scene.pick("the result", Placement(ROOT, first, last), page)
         message, scene.sources = Response(arbitrary.request(scene), result), lambda: (ROOT,)
     else:
-        message = arbitrary.MESSAGES[kind](scene)
-    for each in ("disk", "new"):
-        if isinstance(disk := getattr(message, each, None), Disk):
-            scene.consider(disk)
+        message = arbitrary.message(scene, kind)
+    for field, hint in field_types(kind).items():
+        if hint is Disk:
+            scene.consider(getattr(message, field))
     scene.assume(keeps_guarantee(scene.before, to, message))
     scene.require_guarantees(Send(to, message))
 
@@ -160,6 +176,17 @@ def form_the_cluster(scene: Scene) -> None:
     it = scene.history.segment(_any_segment(scene, "any").id)
     scene.require(store_steps.a_disk_has_the_written_records, it, _any_disk(scene, "any"), None)
     scene.require(a_vnode_lists_the_history, scene.history, it.id.range_id, Log())
+    name = scene.pick("the vnode", OWNER, SUCCESSOR)
+    vnode = scene.call(first_state, settings=scene.settings, name=name)
+    scene.require(a_first_vnode_lists_nothing, scene.settings, name, vnode)
+    scene.require(vnode_steps.a_vnode_lists_each_disk_under_its_broker, vnode.disks)
+
+
+def a_first_vnode_lists_nothing(settings: Settings, name: str, vnode: Vnode) -> Formula:
+    """[TGT-20] At first no vnode has a topic, and only those of the first ring own names."""
+    ring = settings.first_ring if name in settings.first_ring else frozenset()
+    is_empty = not vnode.entries and not vnode.handovers
+    return is_empty and vnode.settings is settings and (vnode.name, vnode.ring) == (name, ring)
 
 
 def conclude(scene: Scene) -> None:
@@ -175,8 +202,9 @@ def conclude(scene: Scene) -> None:
     scene.require(invariant.no_other_segment_has_its_offset, it, end, other)
 
 
+CONCLUSION = "the theorem is concluded"
 LEMMAS: Mapping[str, Callable[[Scene], None]] = {
     "the cluster is formed": form_the_cluster,
     **{name: partial(keep_everything, name) for name in CHANGES},
-    "the theorem is concluded": conclude,
+    CONCLUSION: conclude,
 }

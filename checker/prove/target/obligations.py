@@ -5,18 +5,19 @@ from functools import partial
 from types import ModuleType
 from typing import get_args, get_origin, get_type_hints
 
-from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.prove.target import (
     coordinator_steps,
     frontend_steps,
     store_steps,
     vnode_steps,
 )
-from malachi_model.checker.prove.target.arbitrary import MESSAGES
 from malachi_model.checker.prove.target.lemmas import LEMMAS
+from malachi_model.checker.prove.target.narrowing import ANY, CASES
+from malachi_model.checker.prove.target.quorums import QUORUM_LEMMAS
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.reference.target import coordinator, frontend, messages, store, vnode
-from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.checker.prove.target.typed import alternatives
+from malachi_model.reference.target import coordinator, frontend, store, vnode
+from malachi_model.reference.target.events import Delivery
 
 Obligation = Callable[[Scene], None]
 
@@ -28,35 +29,27 @@ ROLES: Mapping[ModuleType, Callable[..., None]] = {
 }
 
 
-class IncompleteError(Exception):
-    """Raised when the protocol has a kind of message or event that the proof does not know."""
-
-
 def kinds_of_event(role: ModuleType) -> Iterator[type]:
     """Yield each kind of message, and each other event, that a role's `step` takes."""
     for kind in get_args(get_type_hints(role.step)["event"]):
         if get_origin(kind) is Delivery:
-            yield from get_args(get_args(kind)[0])
+            yield from alternatives(get_args(kind)[0])
         else:
             yield kind
 
 
 def obligations() -> dict[str, Obligation]:
-    """Return all obligations by name. Raises IncompleteError if one cannot be stated."""
-    for kind in get_args(messages.Message):
-        if kind not in GUARANTEES:
-            raise IncompleteError(
-                f"the message {kind.__name__} has no guarantee:"
-                " add it to checker/model/network/guarantees.py"
-            )
-    found: dict[str, Obligation] = {}
+    """Return all obligations by name."""
+    found: dict[str, Obligation] = dict(QUORUM_LEMMAS)
     for role, take_step in ROLES.items():
-        name = role.__name__.rpartition(".")[2]
         for kind in kinds_of_event(role):
-            if kind not in MESSAGES and kind not in {Start, Tick, Damage}:
-                raise IncompleteError(
-                    f"a {name} takes {kind.__name__}, but the proof cannot choose one:"
-                    " add it to checker/prove/target/arbitrary.py"
-                )
-            found[f"a {name} gets {kind.__name__}"] = partial(take_step, kind=kind)
+            name = f"a {role.__name__.rpartition('.')[2]} gets {kind.__name__}"
+            found[name] = partial(_take_step_in_any_case, name, take_step, kind)
     return {**found, **LEMMAS}
+
+
+def _take_step_in_any_case(
+    name: str, take_step: Callable[..., None], kind: type, scene: Scene
+) -> None:
+    scene.case = scene.pick("the case", *CASES.get(name, (ANY,)))
+    take_step(scene, kind)

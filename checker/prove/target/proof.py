@@ -8,21 +8,27 @@ from traceback import walk_tb
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.prove.durability.implication import ClaimSolver
+from malachi_model.checker.prove.branches import probing
+from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation
+from malachi_model.checker.prove.edited_branches import EXERCISED, probing_edits
 from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
 from malachi_model.checker.prove.paths import CodePath, ExcludedError, Explorer
 from malachi_model.checker.prove.proof_run import rule_error_json
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.target.conditions import Condition
+from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.crashes import Returns
 from malachi_model.checker.prove.target.display import counterexample_json
+from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.obligations import Obligation, obligations
 from malachi_model.checker.prove.target.records import Piece, Requests
-from malachi_model.checker.prove.target.scene import Bounds, Scene
+from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.substitutes import substituted
+from malachi_model.checker.prove.target.typed import UncoveredError
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
 from malachi_model.checker.support.rule_errors import NO_RESULT, as_rule_error
+from malachi_model.reference import target
 from malachi_model.reference.target.values import RequestId
 
 Plain = dict[str, object]
@@ -42,11 +48,14 @@ class _Explorer(Explorer):
     """Explores an obligation, and lets its step repeat a request any number of times."""
 
     scene: Scene
+    taken: set[str]
+    """The branches of the roles that the current path has taken."""
 
     def run(
         self, obligation: Obligation, bounds: Bounds, roles: Roles, returns: Returns
     ) -> Outcome:
         """Run an obligation once, on the current path."""
+        self.taken.clear()
         self.scene = Scene(self, bounds, roles)
         try:
             obligation(self.scene)
@@ -112,8 +121,10 @@ class _Results:
         """The conditions that were claimed on a path whose premise is satisfiable."""
         self.constants: set[int] = set()
         """The constants with which unknowns were compared."""
+        self.taken: set[str] = set()
+        """The branches that a valid state takes, in a step that does not crash."""
 
-    def add(self, path: CodePath[Outcome]) -> None:
+    def add(self, path: CodePath[Outcome], taken: set[str]) -> None:
         """Check the claims of one path."""
         scene, error = path.outcome
         if error is not None:
@@ -124,16 +135,26 @@ class _Results:
         self.constants.update(abs(atom.bound) for atom in path.condition)
         conditions = dict.fromkeys(each.condition for each in scene.claims)
         self.paths.update(conditions.keys())
-        if not conditions.keys() <= self.possible and self._is_possible(facts, scene):
+        is_uncovered = scene.uncovered is not None and self.unknown is None
+        is_news = is_uncovered or not (conditions.keys() <= self.possible and taken <= self.taken)
+        if is_news and self._is_possible(facts, scene):
             self.possible.update(conditions)
+            self.taken |= taken
+            if is_uncovered:
+                self.unknown = f"the induction is not closed: {scene.uncovered}"
         # Most claims follow from less than the whole invariant, which Z3 sees much sooner.
         claims = [each.formula for each in scene.claims]
         if self.solver.counterexample(facts, claims) is None:
             return
-        value_of = self.solver.counterexample(facts | _texts(scene.invariant()), claims)
+        facts |= _texts(scene.invariant())
+        value_of = self.solver.counterexample(facts, claims)
         if value_of is not None:
             broken = next(each for each in scene.claims if not value_of(smtlib(each.formula)))
-            shown = counterexample_json(self.name, scene, broken.condition, value_of)
+
+            def solve(wishes: Iterable[str]) -> Valuation | None:
+                return self.solver.counterexample(facts | _texts(wishes), [broken.formula])
+
+            shown = counterexample_json(self.name, scene, broken.condition, value_of, solve)
             self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
 
     def _add_crash(self, path: CodePath[Outcome], error: Exception) -> None:
@@ -143,13 +164,15 @@ class _Results:
                 self.crashes[name] = as_rule_error(error) or RuleError(f"{name} raises {error!r}")
 
     def _add_error(self, path: CodePath[Outcome], error: Exception) -> None:
-        rule = as_rule_error(error)
+        rule = None if isinstance(error, UncoveredError) else as_rule_error(error)
         is_of_rule = rule is not None and not _may_come_from_a_stand_in(error)
         is_new = (self.broken_rule if is_of_rule else self.unknown) is None
         if not (is_new and self._is_possible(_facts(path), path.outcome.scene)):
             return
         if is_of_rule:
             self.broken_rule = rule
+        elif isinstance(error, UncoveredError):
+            self.unknown = str(error)
         else:
             self.unknown = f"the step cannot run on unknown values: {rule or error}"
 
@@ -187,16 +210,22 @@ def prove_obligation(
     results = _Results(name, ClaimSolver(timeout, hear), returns)
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
-    with returns.tracking(), substituted(), closing(paths):
+    with (
+        probing(modules_in(target)) as explorer.taken,
+        probing_edits() as exercised,
+        returns.tracking(),
+        substituted(),
+        closing(paths),
+    ):
         try:
             for path in paths:
                 count, begun = count + 1, time.process_time()
                 shapes.add(tuple(path.picks.items()))
-                results.add(path)
+                results.add(path, explorer.taken)
                 judging += time.process_time() - begun
                 if results.refuted:
                     break
-        except UndecidedError as error:
+        except (UndecidedError, UncoveredError) as error:
             results.unknown = str(error)
     if results.broken_rule is not None and not results.refuted:
         raise results.broken_rule
@@ -213,6 +242,9 @@ def prove_obligation(
         "unknown": results.unknown,
         "laws": [results.as_json(each, seconds_each) for each in judged],
         "constants": sorted(results.constants),
+        "taken": sorted(results.taken),
+        EXERCISED: sorted(exercised),
+        "called": sorted(each.removeprefix(_OF_ROLES[0]) for each in returns.called),
         "returned": sorted(returns.returned),
         "crashes": {each: rule_error_json(rule, name) for each, rule in results.crashes.items()},
     }

@@ -26,7 +26,7 @@ class Contents(Protocol):
     def size_of(self, piece: Piece) -> int:
         """Return how many bytes the records of a piece take."""
 
-    def key_of(self, source: SegmentId | RequestId) -> bytes:
+    def key_of(self, source: SegmentId | RequestId) -> bytes | None:
         """Return the key of a record."""
 
     def find(self, piece: Piece, request: RequestId) -> int | None:
@@ -43,7 +43,7 @@ class Chunk:
         self._contents, self._piece = contents, piece
 
     @property
-    def key(self) -> bytes:
+    def key(self) -> bytes | None:
         """The key of a record. All records of a batch have the same."""
         return self._contents.key_of(self._piece.source)
 

@@ -1,5 +1,6 @@
 """The obligations of a store: its copies change only as allowed, and its messages are true."""
 
+from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.network import guarantees
@@ -9,6 +10,7 @@ from malachi_model.checker.model.network.history import (
     CopyHistory,
     History,
     SegmentHistory,
+    end_of,
     same_disk,
 )
 from malachi_model.checker.model.network.nodes import (
@@ -17,19 +19,22 @@ from malachi_model.checker.model.network.nodes import (
     with_blank_disk,
     with_erased_copy,
 )
-from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.prove.target import arbitrary, changes
+from malachi_model.checker.prove.target import arbitrary, changes, listings
+from malachi_model.checker.prove.target.closure import require_closure
 from malachi_model.checker.prove.target.history import key_of
-from malachi_model.checker.prove.target.lazy import changed_fields, lazy
-from malachi_model.checker.prove.target.records import Records, pieces_of
+from malachi_model.checker.prove.target.lazy import changed_fields, settled
+from malachi_model.checker.prove.target.listings import SUBJECT
+from malachi_model.checker.prove.target.names import OTHER
+from malachi_model.checker.prove.target.records import Piece, Records, pieces_of
 from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import UncoveredError, build
 from malachi_model.checker.support.formulas import Formula, all_equal, all_of, equal
-from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.messages import Absent, Append, Status, Stored
 from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
 from malachi_model.reference.target.values import Disk, RequestId
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import SegmentId
+from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence
 
 # What the state of a store guarantees.
 
@@ -77,7 +82,9 @@ def _as_history(it: SegmentHistory, copy: Copy | None) -> CopyHistory:
     """Return a copy as the history has it, except for what it has confirmed."""
     if copy is None:
         return CopyHistory(OPEN, it.start, 0, 0)
-    return CopyHistory(STATUSES.index(copy.status), copy.span.end, 0, copy.move)
+    if copy.status not in STATUSES:
+        raise UncoveredError(f"the invariant does not say what a copy with {copy.status} holds")
+    return CopyHistory(STATUSES.index(copy.status), end_of(copy.span), 0, copy.move)
 
 
 # Any store.
@@ -85,70 +92,102 @@ def _as_history(it: SegmentHistory, copy: Copy | None) -> CopyHistory:
 
 def any_copy(scene: Scene, name: str, disk: Disk, *statuses: Status | None) -> Copy | None:
     """Return any copy that a disk can have of the segment with this name."""
-    segment_id, status = arbitrary.segment_id(scene, name), scene.pick(f"{name}.copy", *statuses)
+    segment_id, status = listings.segment_id(scene, name), scene.pick(f"{name} copy", *statuses)
     copy = None
     if status is not None:
-        is_sound = status in {Status.OPEN, Status.FENCED}
-        length = scene.integer(f"{name}.copy.length", 0) if is_sound else 0
-        span = arbitrary.span_of(scene, segment_id, arbitrary.start_of(scene, name), length)
-        size, move = (scene.integer(f"{name}.copy.{each}") for each in ("size", "move"))
-        copy = Copy(span, size, status, move)
+        is_sound, start = status in {Status.OPEN, Status.FENCED}, listings.start_of(scene, name)
+        length = scene.integer(f"{name} copy length", 0) if is_sound else 0
+        span = arbitrary.span_of(scene, f"{name} span", start, Piece(segment_id, start, length))
+        copy = build(scene, Copy, f"{name} copy", span=span, status=status)
     scene.consider(disk)
     scene.assume(a_disk_has_the_written_records(scene.before.segment(segment_id), disk, copy))
     return copy
 
 
-def any_waiter(scene: Scene, segment_id: SegmentId) -> Waiter:
-    """Return any answer that a primary holds back."""
-    request = arbitrary.request(scene, "waiter")
-    stored = Stored(request, segment_id, scene.integer("waiter.offset"))
-    answer: Any = scene.pick("the pending answer", stored, Absent(request, segment_id))
-    waiter = Waiter("f1", answer, scene.integer("waiter.end"))
+def any_waiter(scene: Scene, name: str) -> Waiter:
+    """Return any answer that the primary of the segment with this name holds back."""
+    kind = scene.pick(f"the type of {name} answer", Stored, Absent)
+    answer: object = build(scene, kind, f"{name} answer", {"segment_id": name})
+    waiter = build(scene, Waiter, f"{name} waiter", answer=answer)
+    segment_id = listings.segment_id(scene, name)
     scene.assume(a_pending_answer_waits_for_its_batch(scene.before, segment_id, waiter))
     return waiter
 
 
-def _any_lead(scene: Scene, disk: Disk, copy: Copy) -> Lead:
-    segment_id = arbitrary.segment_id(scene)
-    it = scene.before.segment(segment_id)
-    scene.assume(only_an_open_primary_leads(it, disk, copy))
+def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
+    """Return what the primary of the segment with this name may know. Its copy saves paths."""
 
     def held() -> Map[Disk, int]:
         ends = {}
-        for follower in arbitrary.first_disks(scene)[1:]:
-            if scene.may(f"b{follower.broker} has confirmed"):
-                ends[follower] = arbitrary.offset_in(scene, f"held by b{follower.broker}")
-                scene.hint(ends[follower], copy.span.end)
+        for follower in listings.first_disks(scene, name)[1:]:
+            if scene.may(f"b{follower.broker} has confirmed {name}"):
+                ends[follower] = arbitrary.offset_in(scene, f"{name} at b{follower.broker}", name)
+                if copy is not None:
+                    scene.hint(ends[follower], end_of(copy.span))
+        it = scene.before.segment(listings.segment_id(scene, name))
         scene.assume(a_primary_counts_only_what_was_confirmed(it, Map(ends)))
         return Map(ends)
 
     def waiters() -> tuple[Waiter, ...]:
-        return (any_waiter(scene, segment_id),) if scene.may("an answer is pending") else ()
+        return (any_waiter(scene, name),) if scene.may(f"{name} has a waiter") else ()
 
-    return lazy(Lead, held=held, waiters=waiters)
+    return build(scene, Lead, f"{name} lead", held=held, waiters=waiters)
+
+
+LED = "led segment"
+
+
+def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
+    """Return the ids of the other copies of a store, by name. All ids differ."""
+    led, near, far, other_range = (
+        Sequence(scene.integer(f"bystander {place}", 0)) for place in range(4)
+    )
+    topic, own_range = subject.range_id
+    scene.draw.assume(lambda: subject.seq != led != near != subject.seq)
+    scene.draw.assume(lambda: other_range != own_range)
+    found = {
+        LED: SegmentId(subject.range_id, led),
+        "segment of the same range": SegmentId(subject.range_id, near),
+        "segment of another range": SegmentId(RangeId(topic, other_range), far),
+        "segment of another topic": SegmentId(RangeId(OTHER, own_range), far),
+    }
+    scene.draw.made.update({f"{name}.id": segment_id for name, segment_id in found.items()})
+    return found
+
+
+def _lazy_copy(scene: Scene, name: str, disk: Disk) -> Copy:
+    def choose() -> Copy | None:
+        if name != LED:
+            return any_copy(scene, name, disk, scene.pick("the other copies", *Status))
+        copy = any_copy(scene, name, disk, Status.OPEN)
+        it = scene.before.segment(listings.segment_id(scene, name))
+        scene.assume(only_an_open_primary_leads(it, disk, copy))
+        return copy
+
+    def read(field: str) -> object:
+        return getattr(scene.once(f"{name} chosen", choose), field)
+
+    makers = {field: partial(read, field) for field in ("span", "size", "status", "move")}
+    return build(scene, Copy, f"{name} copy", **makers)
 
 
 def _any_store(scene: Scene) -> Store:
-    """Return a store with any copy of the message's segment, or none, and one of another."""
-    subject = arbitrary.segment_id(scene, range_id=arbitrary.any_range(scene, "segment"))
-    other = arbitrary.segment_id(scene, "other", subject.range_id)
-    if other == subject:
-        raise ExcludedError("the other copy is of another segment")
-    disk = arbitrary.any_disk(scene, "store")
-    copies = {other: any_copy(scene, "other", disk, Status.OPEN)}
-    copy = any_copy(scene, arbitrary.SUBJECT, disk, None, *Status)
+    """Return a store with any copy of the event's segment, or none, and some other copies."""
+    subject = listings.segment_id(scene)
+    others = _bystanders(scene, subject)
+    disk = Disk(scene.pick("the store", *scene.brokers), scene.integer("the store's disk", 0))
+    copies = [(scene.give(others[name]), _lazy_copy(scene, name, disk)) for name in others]
+    leads = [(others[LED], any_lead(scene, LED, None))]
+    copy = any_copy(scene, SUBJECT, disk, None, *Status)
     scene.assume(*scene.invariant_of(subject))
-    leads = {}
     if copy is not None:
-        copies[subject] = copy
+        copies.insert(0, (subject, settled(copy)))
         # The primary is the first replica of a message's segment, or a move has unlisted it.
-        may_lead = copy.status is Status.OPEN and disk.broker in {
-            scene.brokers[0],
-            scene.brokers[-1],
-        }
+        may_lead = copy.status is Status.OPEN and disk.broker not in scene.brokers[1:-1]
         if may_lead and scene.may("the store leads"):
-            leads[subject] = _any_lead(scene, disk, copy)
-    return Store(scene.settings, disk, Map(copies), Map(leads))  # type: ignore[arg-type]
+            scene.assume(only_an_open_primary_leads(scene.before.segment(subject), disk, copy))
+            leads.insert(0, (subject, any_lead(scene, SUBJECT, copy)))
+    return build(scene, Store, "store", disk=disk, copies=Map(copies), leads=Map(leads))
 
 
 # The step.
@@ -157,31 +196,36 @@ def _any_store(scene: Scene) -> Store:
 def take_step(scene: Scene, kind: type) -> None:
     """Let any store take one step on any event of a kind."""
     before = left = _any_store(scene)
-    subject, expected = arbitrary.segment_id(scene), before.disk
-    event: Event
+    event, disk = arbitrary.event(scene, kind, before.disk.broker), before.disk
     if kind is Start:
-        event, left = Start(scene.integer("fresh_id", 0)), crashed(before)  # type: ignore[assignment]
+        left = crashed(before)  # type: ignore[assignment]
         if scene.may("the disk is blank"):
             # No disk has had the fresh id, so the history has no copy on it.
             before = left = with_blank_disk(before)
-            expected = Disk(before.disk.broker, event.fresh_id)
-    elif kind is Damage:
-        event = Damage(subject)
-        left = with_erased_copy(before, subject) if subject in before.copies else before
-    elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
-    else:
-        event = arbitrary.delivery(scene, kind, before.disk.broker)
+            disk = Disk(disk.broker, event.fresh_id)
+    elif kind is Damage and event.segment_id in before.copies:
+        left = with_erased_copy(settled(before), event.segment_id)
     after = scene.step(left, event)
 
-    scene.require(a_store_keeps_its_disk, expected, after)
-    changed = [key for key in before.copies if key not in after.copies]
-    changed += [key for key, copy in after.copies.items() if copy is not before.copies.get(key)]
+    scene.require(a_store_keeps_its_disk, disk, after)
+    changed = _changed_keys(before.copies, after.copies)
     for segment_id in changed:
-        _follow_copy(scene, event, expected, segment_id, after.copies.get(segment_id))
+        if segment_id in before.copies:
+            settled(before.copies[segment_id])  # its invariant is assumed once it is read
+        scene.consider(segment_id)
+        _follow_copy(scene, event, disk, segment_id, after.copies.get(segment_id))
     for segment_id, lead in after.leads.items():
-        _require_lead(scene, after, segment_id, changed_fields(before.leads.get(segment_id), lead))
-    scene.require_guarantees(*scene.sends)
+        old = before.leads.get(segment_id)
+        if lead is not old or segment_id in changed:
+            _require_lead(scene, after, segment_id, changed_fields(old, lead))
+    require_closure(scene)
+
+
+def _changed_keys(before: Map[SegmentId, Copy], after: Map[SegmentId, Copy]) -> list[SegmentId]:
+    """Return the segments whose copies a step has written or dropped."""
+    old, new = ({(id(key), id(copy)): key for key, copy in it.items()} for it in (before, after))
+    written = [key for pair, key in new.items() if pair not in old]
+    return written + [key for pair, key in old.items() if pair not in new and key not in after]
 
 
 def _follow_copy(

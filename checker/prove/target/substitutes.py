@@ -1,32 +1,79 @@
 """What the roles see in the place of a few functions while they run on unknown values.
 
-These are `len`, `enumerate`, `replace`, the size of a record, the ranking of brokers and the hashes
-of ids. The proof trusts that each substitute means the same as its original.
+These are `len`, `enumerate`, `type`, `replace`, the size of a record, the rank of a broker and the
+hashes of ids. The proof trusts that each substitute means the same as its original. So it is
+undecided if an original has been edited.
 """
 
+import ast
 import builtins
-import sys
+import dataclasses
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from types import ModuleType
+from functools import partial
+from inspect import getsource, unwrap
+from textwrap import dedent
 from typing import Any, cast
 from unittest.mock import patch
 
 from malachi_model.checker.model.defects import target as seeded_defects
 from malachi_model.checker.prove.paths import active_draw
 from malachi_model.checker.prove.stand_ins import SymbolicLength
+from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.lazy import Few, lazy_replace
+from malachi_model.checker.prove.target.narrowing import Varies
 from malachi_model.checker.prove.target.records import Chunk, Records, Requests
-from malachi_model.reference import target
+from malachi_model.checker.prove.target.typed import field_types, special_methods
+from malachi_model.checker.support.definitions import hash_of_tree, parse_stripped
+from malachi_model.reference import controlplane, target
 from malachi_model.reference.target import placement, values
-from malachi_model.reference.target.values import Disk, RequestId, Span
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.reference.target.messages import Send
+from malachi_model.reference.target.values import Disk, RequestId, Settings, Span
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Cursor, RangeId, SegmentId
+
+_IDS = {
+    RangeId: ("topic", "seq"),
+    SegmentId: ("range_id", "seq"),
+    Disk: ("broker", "id"),
+    RequestId: ("client", "number"),
+}
+"""The history is a function of these fields."""
+ORIGINALS = {
+    "encoded_size": "caa7acb9437f",
+    "ranking": "d657c29ed0ab",
+    "replace": "99d7cb11221a",
+    "Settings.__post_init__": "0361e36fd571",
+}
+"""The hash of each function for which a substitute was written. Lazy settings skip their check."""
 
 
-def modules_in(package: ModuleType) -> list[ModuleType]:
-    """Return the loaded modules of a package."""
-    prefix = f"{package.__name__}."
-    return [module for name, module in sorted(sys.modules.items()) if name.startswith(prefix)]
+def edited_originals() -> Iterator[str]:
+    """Describe each edit that a substitute would hide."""
+    advice = "see checker/prove/target/substitutes.py"
+    functions = [vars(values).get("encoded_size"), vars(placement).get("ranking"), replace]
+    for function in filter(None, (*functions, *special_methods(Settings))):
+        name, found = getattr(function, "__qualname__", repr(function)), _hash_of(function)
+        if ORIGINALS.get(name) != found:
+            yield f"the proof replaces {name}, which was edited (its hash is {found}): {advice}"
+    for module in (*modules_in(target), controlplane):
+        for name in _SUBSTITUTES:
+            if vars(module).get(name, replace) not in (replace, dataclasses.replace):
+                yield f"the proof replaces {name}, which {module.__name__} defines anew: {advice}"
+    for kind, known in {**_IDS, Cursor: ("source", "offset"), Send: ("to", "message")}.items():
+        if tuple(field_types(kind)) != known or special_methods(kind):
+            yield f"the proof knows {kind.__name__} only as {' and '.join(known)}: {advice}"
+
+
+def _hash_of(function: Any) -> str:  # noqa: ANN401 - whatever has taken a function's name
+    """Return a hash of a function's code and of the numbers that it names, without its comments."""
+    try:
+        tree = parse_stripped(dedent(getsource(function)), is_typed=False)
+    except (OSError, TypeError, SyntaxError):
+        return "unknown"
+    named = sorted({node.id for node in ast.walk(tree) if isinstance(node, ast.Name)})
+    numbers = [it for it in map(unwrap(function).__globals__.get, named) if isinstance(it, int)]
+    return hash_of_tree(ast.Module([*tree.body, *ast.parse(repr(numbers)).body], []))
 
 
 def _length(some: Any) -> int:  # noqa: ANN401 - as for `len`
@@ -37,13 +84,18 @@ def _enumerate(some: Iterable[object], start: int = 0) -> object:
     return some.enumerated(start) if isinstance(some, Records) else enumerate(some, start)
 
 
-def _any_ranking(_: SegmentId, brokers: Iterable[Broker]) -> tuple[Broker, ...]:
+def _any_rank(_: SegmentId, broker: Any) -> int:  # noqa: ANN401 - a broker's name is an integer
     """Stand in for a hash of the segment's id: rank the brokers upward or downward."""
-    ranked = sorted(set(brokers))
-    is_reversed = len(ranked) > 1 and active_draw().once(
-        "ranking", lambda draw: draw.pick("the ranking is reversed", (False, True))
-    )
-    return tuple(reversed(ranked) if is_reversed else ranked)
+    scene = cast("Any", active_draw()).scene
+    return int(broker * scene.vary(Varies.RANKINGS, "the order of the ranking", -1, 1))
+
+
+_SUBSTITUTES = {
+    "len": _length,
+    "enumerate": _enumerate,
+    "type": lambda value: value.__class__,
+    "replace": lazy_replace,
+}
 
 
 @contextmanager
@@ -51,15 +103,26 @@ def substituted() -> Iterator[None]:
     """Within the block, let the roles run on unknown integers, records and lazy values."""
     with ExitStack() as stack:
         for module in (*modules_in(target), *modules_in(seeded_defects)):
-            names = {"len": _length, "enumerate": _enumerate, "replace": lazy_replace}
-            stack.enter_context(patch.dict(vars(module), names))
-        stack.enter_context(patch.object(values, "encoded_size", Chunk.encoded_size))
-        # An empty tuple cannot be sliced at an unknown offset.
-        nothing = Records(cast("Any", None)), Requests(cast("Any", None))
+            stack.enter_context(patch.dict(vars(module), _SUBSTITUTES))
+        stack.enter_context(patch.dict(vars(controlplane), replace=lazy_replace))
+        stack.enter_context(patch.dict(vars(values), encoded_size=Chunk.encoded_size))
+        if ranking := vars(placement).get("ranking"):
+            any_ranking = partial(ranking, rank_fun=_any_rank)
+            stack.enter_context(patch.dict(vars(placement), ranking=any_ranking))
         stack.callback(setattr, Span.__init__, "__defaults__", Span.__init__.__defaults__)
-        Span.__init__.__defaults__ = nothing
-        stack.enter_context(patch.object(placement, "ranking", _any_ranking))
+        Span.__init__.__defaults__ = _defaults_of_a_span()
         # An unknown cannot be hashed, so maps have to compare these keys.
-        for kind in (SegmentId, Disk, RequestId):
+        for kind in _IDS:
             stack.enter_context(patch.object(kind, "__hash__", lambda _: 0))
         yield
+
+
+def _defaults_of_a_span() -> tuple[object, ...]:
+    """Return defaults that, unlike an empty tuple, can be sliced at an unknown offset."""
+    nothing = {"records": Records(cast("Any", None)), "requests": Requests(cast("Any", None))}
+    defaults = Span.__init__.__defaults__ or ()
+    names = [*field_types(Span)][-len(defaults) :]
+    return tuple(
+        nothing.get(name, ()) if default == () else default
+        for name, default in zip(names, defaults, strict=False)
+    )

@@ -1,13 +1,18 @@
 """The obligations of a vnode: its listings change only as allowed, and its views are true."""
 
+from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.network.guarantees import was_log
 from malachi_model.checker.model.network.history import History, same_broker
 from malachi_model.checker.model.network.nodes import Event, crashed
-from malachi_model.checker.prove.target import arbitrary, changes
-from malachi_model.checker.prove.target.arbitrary import NAME, PASTS
-from malachi_model.checker.prove.target.scene import OWNER, SUCCESSOR, Scene
+from malachi_model.checker.prove.target import arbitrary, changes, listings, requests
+from malachi_model.checker.prove.target.closure import require_closure
+from malachi_model.checker.prove.target.lazy import is_kept, settled
+from malachi_model.checker.prove.target.names import NAME, OTHER, OWNER, SUCCESSOR
+from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import any_of_type, build
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
@@ -15,14 +20,29 @@ from malachi_model.checker.support.formulas import (
     equal,
     iff,
 )
+from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.target.events import Delivery, Start, Tick
-from malachi_model.reference.target.messages import Entry, Formatted, Forward, Handover, Operate
-from malachi_model.reference.target.values import Log, Topic
+from malachi_model.reference.target.messages import (
+    Decided,
+    Entry,
+    Handover,
+    Joined,
+    Send,
+)
+from malachi_model.reference.target.values import Disk, Log, Topic
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Ok
-from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Page, Placement, RangeId, SegmentId, Sequence
+from malachi_model.spec.replies import NoSuchTopic, Ok
+from malachi_model.spec.vocabulary import (
+    Broker,
+    RangeId,
+    SegmentId,
+    Sequence,
+    TopicName,
+    VnodeId,
+)
+
+ALONE, BOTH = frozenset({OWNER}), frozenset({OWNER, SUCCESSOR})
 
 # What the state of a vnode guarantees.
 
@@ -44,109 +64,199 @@ def a_vnode_lists_the_history(history: History, range_id: RangeId, log: Log) -> 
     )
 
 
-def a_topic_stays_with_one_vnode(entries: list[Entry], before: Entry | None) -> Formula:
-    """[TGT-33] A topic stays where it is, or leaves unchanged in one handover."""
-    return len(entries) == 1 or (before is None and not entries)
+def _owned_by(vnode: Vnode) -> set[TopicName]:
+    """Return the names on a vnode's arc of the ring: see `names.TOKENS`."""
+    if vnode.name == SUCCESSOR:
+        return {NAME} if vnode.ring else set()
+    return {OTHER} if SUCCESSOR in vnode.ring else {NAME, OTHER}
 
 
-def only_a_command_changes_ranges(event: Event, before: Topic, after: Topic) -> Formula:
-    """[TGT-28] Only an operator's command deletes a topic, or changes its ranges or its policy."""
-    is_command = isinstance(event, Delivery) and isinstance(event.message, Operate)
-    return after.name == NAME and (is_command or after.metadata == before.metadata)
+def a_ring_changes_only_by_a_handover(event: Event, before: Vnode, after: Vnode) -> Formula:
+    """[TGT-33] A vnode gives names up only in a handover, and gets them only from one."""
+    if after.name != before.name or after.ring not in (before.ring, BOTH):
+        return False
+    if after.ring == before.ring:
+        return True
+    return SUCCESSOR in after.handovers if before.ring else bool(requests.received(event, Handover))
 
 
-def a_vnode_lists_each_disk_under_its_broker(vnode: Vnode) -> Formula:
+def only_the_owner_lists_a_topic(entries: Map[TopicName, Entry], owned: set[TopicName]) -> Formula:
+    """[TGT-33] A vnode, or a handover to it, lists a topic only under a name that it owns."""
+    return all(name in owned and entry.topic.name == name for name, entry in entries.items())
+
+
+def a_topic_stays_with_one_vnode(before: Entry | None, after: Entry | None) -> Formula:
+    """[TGT-33] A topic stays where it is, or leaves in a handover."""
+    return before is None or after is not None
+
+
+def a_handover_stays_until_it_is_confirmed(event: Event, before: Vnode, after: Vnode) -> Formula:
+    """[TGT-33] A vnode keeps its handover unchanged until the new vnode says that it has joined."""
+    if is_kept(before, after, "handovers"):
+        return True
+    if before.ring == ALONE and after.ring == BOTH:
+        return all(to == SUCCESSOR and it.ring == BOTH for to, it in after.handovers.items())
+    is_joined = isinstance(event, Delivery) and isinstance(event.message, Joined)
+    return all(it is before.handovers.get(to) for to, it in after.handovers.items()) and all(
+        to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr]
+        for to in before.handovers
+    )
+
+
+def a_handover_is_stored_before_it_is_sent(after: Vnode, sent: Send) -> Formula:
+    """[TGT-34] A vnode sends only the handover that it keeps, and confirms only one that it has."""
+    if isinstance(sent.message, Joined):
+        return bool(after.ring)
+    return sent.message == after.handovers.get(VnodeId(sent.to))
+
+
+def a_vnode_lists_each_disk_under_its_broker(disks: Map[Broker, Disk]) -> Formula:
     """[TGT-24] The disk that a vnode lists for a broker belongs to that broker."""
-    return all_of(*(same_broker(broker, disk.broker) for broker, disk in vnode.disks.items()))
-
-
-def a_vnode_remembers_no_acknowledgement(entry: Entry) -> Formula:
-    """[TGT-30] No result that a vnode remembers acknowledges or serves a record."""
-    return not any(isinstance(result, Placement | Page) for _, result in entry.decided.values())
+    return all_of(*(same_broker(broker, disk.broker) for broker, disk in disks.items()))
 
 
 # Any vnode.
 
 
-def any_log(scene: Scene, range_id: RangeId, most: int) -> Log:
+def current_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
     """Return any listing that the owner of a range can have now."""
-    log = arbitrary.log(scene, f"r{range_id.seq}", range_id, most)
+    log = listings.past_log(scene, name, range_id, most)
     scene.consider(SegmentId(range_id, Sequence(log.next_seq - len(log.segments) - 1)))
     scene.assume(a_vnode_lists_the_history(scene.before, range_id, log))
     return log
 
 
-def _any_entry(scene: Scene, kind: type) -> Entry | None:
-    pasts = ("created",) if kind is Formatted else (*PASTS, None)
-    past = scene.pick("the topic was", *pasts)
-    if past is None:
-        return None
-    topic = arbitrary.topic_after(PASTS[past])
-    logs = Map(
-        (each, any_log(scene, each, arbitrary.most_segments(past, each, scene.bounds.segments)))
-        for each in sorted(topic.logs)
+def _any_entry(scene: Scene, name: str, called: TopicName, *, is_current: bool) -> Entry:
+    def decided() -> object:
+        if not scene.vary(Varies.DECISIONS, f"{name} has decided", False, True):
+            return Map()
+        result: object = scene.pick(f"{name} result", Ok(), NoSuchTopic())
+        client, number = any_of_type(scene, str, f"{name} client"), scene.integer(f"{name} number")
+        return Map({client: (number, result)})
+
+    any_log = current_log if is_current else listings.past_log
+    topic = listings.topic(scene, f"{name}.topic", called, any_log)
+    return build(scene, Entry, name, topic=topic, decided=decided)
+
+
+def _any_entries(
+    scene: Scene, name: str, owned: set[TopicName], *, is_current: bool
+) -> Map[TopicName, Entry]:
+    return Map(
+        (called, _any_entry(scene, f"{name} {called}", called, is_current=is_current))
+        for called in sorted(owned)
+        if called == OTHER or scene.may(f"{name} has {called}")
     )
-    is_first = kind in {Operate, Forward} and scene.may("it is the client's first command")
-    decided: Any = Map() if is_first else Map(p1=(scene.integer("decided.number"), Ok()))
-    return Entry(replace(topic, logs=logs, version=scene.integer("version")), Map(), decided)
+
+
+def _any_disks(scene: Scene, name: str) -> Map[Broker, Disk]:
+    return Map((broker, listings.disk_on(scene, name, broker)) for broker in scene.brokers)
+
+
+def _fields_of_a_handover(scene: Scene, name: str, *, is_current: bool) -> dict[str, object]:
+    """Until its vnode joins, a handover has the topic as it is. Afterwards, it grows old."""
+    entries = partial(_any_entries, scene, name, {NAME}, is_current=is_current)
+    return {"ring": BOTH, "disks": partial(_any_disks, scene, name), "entries": entries}
+
+
+def _any_vnode(scene: Scene) -> Vnode:
+    places = [(OWNER, ALONE), (OWNER, BOTH), (SUCCESSOR, frozenset())]
+    if Varies.RINGS in scene.case.varies:
+        places.append((SUCCESSOR, BOTH))
+    name, ring = scene.pick("the vnode", *places)
+
+    def handovers() -> Map[VnodeId, Handover]:
+        if (name, ring) != (OWNER, BOTH) or not scene.may("a handover is pending"):
+            return Map()
+        narrowed = _fields_of_a_handover(scene, "pending", is_current=False)
+        return Map({SUCCESSOR: build(scene, Handover, "pending", **narrowed)})
+
+    vnode: Vnode = build(
+        scene,
+        Vnode,
+        "vnode",
+        name=name,
+        ring=ring,
+        disks=lambda: _any_disks(scene, "known") if ring else Map(),
+        entries=lambda: _any_entries(scene, "vnode", _owned_by(vnode), is_current=True),
+        handovers=handovers,
+    )
+    return vnode
+
+
+# The step.
 
 
 def take_step(scene: Scene, kind: type) -> None:
     """Let any vnode take one step on any event of a kind."""
-    scene.has_retention = False  # a vnode does not look at the limits
-    place = scene.pick("the vnode", "owns the topic", "has handed it over", "has not joined")
-    disks = Map((broker, arbitrary.disk_on(scene, "known", broker)) for broker in scene.brokers)
-    is_arriving = place == "has not joined" and kind is Handover
-    entry = _any_entry(scene, kind) if place == "owns the topic" or is_arriving else None
-    entries = Map() if entry is None else Map({NAME: entry})
-    vnode = {
-        "owns the topic": Vnode(scene.settings, OWNER, frozenset({OWNER}), disks, entries),
-        "has handed it over": Vnode(scene.settings, OWNER, frozenset({OWNER, SUCCESSOR}), disks),
-        "has not joined": Vnode(scene.settings, SUCCESSOR),
-    }[place]
+    before, narrowed = _any_vnode(scene), {}
+    if kind is Handover:
+        narrowed = _fields_of_a_handover(scene, "message", is_current=not before.ring)
+    event = arbitrary.event(scene, kind, before.name, **narrowed)
+    after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
-    event: Event
-    if kind is Start:
-        event, vnode = Start(scene.integer("fresh_id", 0)), crashed(vnode)  # type: ignore[assignment]
-    elif kind is Tick:
-        event = Tick(scene.integer("now"), arbitrary.suspects(scene, "it suspects"))
-    else:
-        event = arbitrary.delivery(scene, kind, vnode.name)
-        if is_arriving:
-            event = replace(event, message=Handover(frozenset({OWNER, SUCCESSOR}), disks, entries))
-    after = scene.step(vnode, event)
-
-    scene.require(a_vnode_lists_each_disk_under_its_broker, after)
-    handovers = (message for _, message in scene.sends if isinstance(message, Handover))
-    kept = [*after.entries.values(), *(each for it in handovers for each in it.entries.values())]
-    if place == "owns the topic" or is_arriving:
-        scene.require(a_topic_stays_with_one_vnode, kept, entry)
-        for each in kept:
-            _follow_topic(scene, event, Topic(NAME) if entry is None else entry.topic, each)
-    else:
-        scene.require(only_the_owner_lists_a_topic, kept)
-    scene.require_guarantees(*scene.sends)
+    scene.require(a_ring_changes_only_by_a_handover, event, before, after)
+    scene.require(a_handover_stays_until_it_is_confirmed, event, before, after)
+    if not is_kept(before, after, "disks"):
+        scene.require(a_vnode_lists_each_disk_under_its_broker, after.disks)
+    if after.ring != before.ring or not is_kept(before, after, "entries"):
+        _follow_entries(scene, event, before, after)
+    for sent in scene.sends:
+        if isinstance(sent.message, Handover | Joined):
+            scene.require(a_handover_is_stored_before_it_is_sent, after, sent)
+        elif isinstance(sent.message, Decided):
+            entry = after.entries.get(NAME)
+            scene.require(requests.a_vnode_confirms_what_it_accepted, event, entry, sent.message)
+    require_closure(scene, may_send=(Handover, Joined, Decided))
 
 
-def only_the_owner_lists_a_topic(entries: list[Entry]) -> Formula:
-    """[TGT-33] A vnode that does not own a name lists nothing under it."""
-    return not entries
+def _follow_entries(scene: Scene, event: Event, before: Vnode, after: Vnode) -> None:
+    """Follow each topic that the vnode had or has got, also into a handover."""
+    old, new = before.entries, after.entries
+    scene.require(only_the_owner_lists_a_topic, new, _owned_by(after))
+    arrived = requests.received(event, Handover)
+    if arrived is not None and after.ring and not before.ring:
+        old = arrived.entries
+    if before.ring == ALONE and SUCCESSOR in after.handovers:
+        leaving = after.handovers[SUCCESSOR]
+        scene.require(only_the_owner_lists_a_topic, leaving.entries, {NAME})
+        scene.require(a_vnode_lists_each_disk_under_its_broker, leaving.disks)
+        new = new.update(leaving.entries)
+    for name in (NAME, OTHER):
+        scene.require(a_topic_stays_with_one_vnode, old.get(name), new.get(name))
+        if name in new and new[name] is not old.get(name):
+            _follow_entry(scene, event, old.get(name) or _no_entry(name), new[name])
 
 
-def _follow_topic(scene: Scene, event: Event, before: Topic, entry: Entry) -> None:
+def _no_entry(name: TopicName) -> Entry:
+    nothing = Metadata(topics=Map(), ranges=Map())
+    return Entry(Topic(name, metadata=nothing, logs=Map(), version=0), decided=Map())
+
+
+def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry) -> None:
     """Change the history as the step has changed a topic."""
-    after = entry.topic
-    scene.require(a_vnode_remembers_no_acknowledgement, entry)
-    scene.require(only_a_command_changes_ranges, event, before, after)
+    before, after = old_entry.topic, new_entry.topic
+    accepted = requests.accepted_command(event, old_entry, new_entry)
+    scene.require(requests.a_vnode_remembers_its_decisions, old_entry, new_entry)
+    scene.require(requests.a_command_is_for_one_version, accepted, before, after)
+    if after is before and accepted is None:
+        return
+    if accepted or not is_kept(before, after, "metadata") or set(before.logs) != set(after.logs):
+        command = None if accepted is None else accepted.command
+        scene.require(requests.only_a_deletion_unlists_a_range, command, before, after)
+        scene.require(requests.a_topic_has_the_policy_that_was_bound, command, before, after)
+        scene.require(requests.a_deletion_ends_before_the_name_is_used_again, command, before)
+        scene.require(requests.the_ranges_of_a_topic_fit_together, after)
+    scene.true_topics.append(after)
+    empty = Log(start=0, segments=(), next_seq=0)
     for range_id in sorted({*before.logs, *after.logs}):
-        old, new = before.logs.get(range_id), after.logs.get(range_id, Log())
-        if old is None:
+        old, new = before.logs.get(range_id, empty), after.logs.get(range_id, empty)
+        if old is empty:
             # A range that the topic has never had is listed like one without segments.
-            old = Log()
             scene.assume(a_vnode_lists_the_history(scene.before, range_id, old))
         if new is not old:
-            _follow_log(scene, event, range_id, old, new)
-        scene.require(a_vnode_lists_the_history, scene.history, range_id, new)
+            _follow_log(scene, event, range_id, settled(old), new)
+            scene.require(a_vnode_lists_the_history, scene.history, range_id, new)
 
 
 def _follow_log(scene: Scene, event: Event, range_id: RangeId, old: Log, new: Log) -> None:
@@ -156,7 +266,7 @@ def _follow_log(scene: Scene, event: Event, range_id: RangeId, old: Log, new: Lo
         if was is None:
             scene.consider(segment.id)
             scene.change(changes.open_segment(it, segment.start, segment.replicas))
-        elif was.seal is None and segment.seal is not None and isinstance(event, Delivery):
+        elif was.seal is None and segment.seal is not None and isinstance(event, Delivery | Tick):
             scene.change(changes.seal_segment(it, segment.seal.end, event.now))
         elif segment.moves != was.moves:
             scene.change(changes.move_replica(it, segment.replicas))

@@ -10,8 +10,8 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
 from malachi_model.checker.prove.solving import QueryWriter
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_runs
+from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.proof import prove_obligation
-from malachi_model.checker.prove.target.scene import Bounds
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 

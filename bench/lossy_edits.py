@@ -1,0 +1,71 @@
+"""Does the proof of the target pass an edit that loses records?
+
+    python -m bench.lossy_edits [PATCH_OR_FOLDER...] [--whole]
+
+Each patch is applied to `reference/` of a copy of the source. A row has the verdict and the CPU
+time of `prove --protocol target --edited`, which runs only the obligations that the edit touches,
+and stops at its first counterexample. The exit code is 1 if a patch is proved or cannot be judged.
+"""
+
+import argparse
+import json
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from bench.blind_defects import cpu_seconds_of_children
+from bench.checkouts import ROOT, Checkout
+from bench.design_changes import PatchError, patched
+
+PATCHES = ROOT / "tests/data/lossy_edits"
+PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--runs", "0", "--format", "json")
+
+
+def verdict_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
+    """Return the verdict of a proof, and its first reason."""
+    report = json.loads(done.stdout or "{}")
+    if "steps" not in report:
+        return "error", done.stderr.strip().rpartition("\n")[2]
+    steps = report["steps"]
+    reasons = [
+        f"{it['step']}: {law['law']}" for it in steps for law in it["laws"] if law["refuted"]
+    ]
+    reasons += [f"{it['step']}: {it['unknown']}" for it in steps if it["unknown"]]
+    return report["verdict"], reasons[0] if reasons else f"{len(steps)} obligations"
+
+
+def main() -> int:
+    """Print a row for each patch, and the number of each verdict."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("paths", nargs="*", type=Path, default=[PATCHES], metavar="PATCH_OR_FOLDER")
+    parser.add_argument("--whole", action="store_true", help="also run the untouched obligations")
+    given = parser.parse_args()
+    patches = [
+        patch
+        for path in given.paths
+        for patch in (sorted(path.glob("*.patch")) if path.is_dir() else [path])
+    ]
+    if not patches:
+        parser.error("there is no file *.patch")
+    command = PROVE if given.whole else (*PROVE, "--edited")
+    verdicts: Counter[str] = Counter()
+    with TemporaryDirectory() as folder:
+        copy = Checkout(Path(folder))
+        for patch in patches:
+            begun = cpu_seconds_of_children()
+            try:
+                with patched(copy, patch):
+                    verdict, reason = verdict_of(copy.run(*command))
+            except PatchError as error:
+                verdict, reason = "does not fit", str(error)
+            verdicts[verdict] += 1
+            seconds = cpu_seconds_of_children() - begun
+            print(f"{patch.stem:<36} {verdict:<8} {seconds:4.0f} CPU s  {reason}", flush=True)
+    print(", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common()))
+    return int(not verdicts.keys() <= {"refuted", "unknown"})
+
+
+if __name__ == "__main__":
+    sys.exit(main())

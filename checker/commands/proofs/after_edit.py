@@ -1,0 +1,61 @@
+"""The part of the target's proof that `check` runs after an edit in which it found no harm."""
+
+from typing import Any, Literal, NamedTuple
+
+from malachi_model.checker.commands.proofs import target
+from malachi_model.checker.commands.proofs.reaching import TOO_NARROW
+from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.target.guards import doubts
+from malachi_model.checker.prove.target.last_proof import LastProof
+from malachi_model.checker.prove.target.obligations import obligations
+from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.wording import counted
+
+LIMIT = 60.0
+"""After so many CPU seconds, no further obligation is begun. Nor may one alone take longer."""
+MOST_NAMED = 3
+COMMAND = "malachi-model prove --protocol target --edited"
+
+
+class ProofNews(NamedTuple):
+    """What the obligations that an edit touches have come to."""
+
+    verdict: Literal["proved", "refuted", "unknown"]
+    lines: list[str]
+    held: list[str]
+    not_tried: list[str]
+
+    def as_json(self) -> dict[str, object]:
+        """Return its entry in a JSON report."""
+        return self._asdict()
+
+
+def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
+    """Prove what has been touched since the last recorded proof, up to a refutation or a limit."""
+    last = LastProof()
+    names = last.touched(obligations())
+    try:
+        results = target.prove_until_refuted(names, ProofSetup(timeout=limit), None, jobs, limit)
+    except RuleError as error:
+        return ProofNews("unknown", [f"The proof is undecided: {error}"], [], names)
+    refuted: dict[str, Any] = {
+        result["step"]: law for result in results for law in result["laws"] if law["refuted"]
+    }
+    held = [it["step"] for it in results if not it["unknown"] and it["step"] not in refuted]
+    left = [name for name in names if all(result["step"] != name for result in results)]
+    for law in refuted.values():
+        said = f"No longer proved where {law['refuted']['label']} [{law['clause']}]"
+        return ProofNews("refuted", [said, TOO_NARROW, f"To see the step: {COMMAND}"], held, left)
+
+    open_points = [(result["step"], result["unknown"]) for result in results if result["unknown"]]
+    if left:
+        more = f" and {len(left) - MOST_NAMED} more" if left[MOST_NAMED:] else ""
+        open_points.append((f"not tried in {limit:g} CPU s", ", ".join(left[:MOST_NAMED]) + more))
+    else:
+        open_points += doubts(results, last.called_outside(names))
+    touched = f"{counted(len(names), 'obligation')} that the edit touches"
+    if not open_points:
+        return ProofNews("proved", [f"Still proved: the {touched}."], held, left)
+    lines = [f"The proof is undecided. It holds for {len(held)} of the {touched}."]
+    lines += [f"  {what}: {why}" for what, why in open_points]
+    return ProofNews("unknown", [*lines, f"Without a limit: {COMMAND}"], held, left)

@@ -1,0 +1,77 @@
+"""After a counterexample of the target's proof: does a run from the first state go wrong too?"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
+from malachi_model.checker.model.network.wording import step_text
+from malachi_model.checker.model.sampling.near_edit import NearEdit
+from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
+from malachi_model.checker.prove.target.large_runs import LONGEST_LINE, SHOWN_STEPS
+from malachi_model.checker.support.errors import ModelError, RuleError
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.rule_edits import rule_edit
+from malachi_model.checker.support.wording import counted, cut_middle
+
+TOO_NARROW = (
+    "Either the harm is rare, or the change is safe and the invariant is too narrow for it."
+)
+
+
+class Reached(NamedTuple):
+    """What some runs have shown."""
+
+    runs: int
+    harmful: Run | None = None
+    remark: str | None = None
+
+    def lines(self) -> Iterator[str]:
+        """Yield the report."""
+        if self.harmful is not None:
+            played, (breach, *_) = self.harmful.player.played, self.harmful.player.breaches
+            yield f"A run of {counted(len(played), 'step')} does harm: {breach.harm}. It ends so:"
+            for number, step in list(enumerate(played, 1))[-SHOWN_STEPS:]:
+                yield cut_middle(f"  {number}. {step_text(step)}", LONGEST_LINE)
+            return
+        if self.runs:
+            yield f"No harm in {counted(self.runs, 'random run')}. {TOO_NARROW}"
+        else:
+            yield "The state before satisfies the invariant, but it may be one that no run reaches."
+        if self.remark is not None:
+            yield self.remark
+
+    def as_json(self) -> list[dict[str, object]]:
+        """Return the value of the field `reached`."""
+        if self.harmful is None:
+            return []
+        moves = [step_text(step) for step in self.harmful.player.played]
+        return [{"law": law, "moves": moves, "numbers": {}} for law in sorted(self.harmful.broken)]
+
+
+def look_for_harm(defect: str | None, most: int, workers: int) -> Reached:
+    """Play the run of a defect, or up to so many random runs, near the edit if there is one."""
+    try:
+        return _play(defect, most, workers) if most else Reached(0)
+    except (ModelError, RuleError) as error:
+        return Reached(0, remark=f"The random runs have failed: {str(error).splitlines()[0]}")
+
+
+def _play(defect: str | None, most: int, workers: int) -> Reached:
+    if seeded := defect and target_defect_named(defect):
+        run = seeded.play()
+        return Reached(1, run) if run.broken else Reached(0)
+    edit = rule_edit()
+    if edit is None:
+        failed = next((run for run in map(play_seed, range(most)) if run.broken), None)
+        return Reached(most, failed and shrink(failed))
+    watcher = TargetWatcher(edit, Roles())
+    near = NearEdit(watcher, 0)
+    tally = near.tally
+    while tally.runs < most and tally.failing is None and not REQUEST.is_made:
+        near.play_round(most - tally.runs, workers)
+    if tally.failing is not None:
+        return Reached(tally.runs, watcher.shrink_trial(tally.failing))
+    news = tally.false_guarantee
+    return Reached(tally.runs, remark=news and f"A run does reach a false guarantee: {news}.")

@@ -1,0 +1,63 @@
+"""Keeps a proof from passing an edited line that none of its paths has run.
+
+This is for the rules outside `reference/target`, of which each proof runs only a part. So it looks
+only at what was edited since the rules were recorded, in the functions that the proof calls.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from importlib import import_module
+from unittest.mock import patch
+
+from malachi_model.checker.prove.branches import codes_in
+from malachi_model.checker.support.edit_probes import Probe, unexercised
+from malachi_model.checker.support.recorded_rules import are_rules_edited
+from malachi_model.checker.support.rule_copies import module_of, probe_functions
+from malachi_model.checker.support.rule_edits import RuleEdit, rule_edit
+from malachi_model.checker.support.rule_loader import functions_in
+
+EXERCISED = "exercised"
+"""The field of a result that has the probes which its paths have passed."""
+
+
+@cache
+def _edit() -> RuleEdit | None:
+    return rule_edit() if are_rules_edited() else None
+
+
+def edited_probes() -> list[Probe]:
+    """Return the probes of the edited code."""
+    edit = _edit()
+    probes = () if edit is None else edit.probes
+    return [it for it in probes if not (it.is_recorded or it.path.startswith("reference/target/"))]
+
+
+@contextmanager
+def probing_edits() -> Iterator[set[str]]:
+    """Within the block, edited code adds the probes that it passes to the yielded set."""
+    taken: set[str] = set()
+    edit, edited = _edit(), {(probe.path, probe.function) for probe in edited_probes()}
+    with ExitStack() as undo:
+        for path in {path for path, _ in edited}:
+            assert edit is not None
+            file = path.removeprefix("reference/")
+            module = import_module(module_of(file))
+            tree = edit.current.trees[file]
+            compiled = compile(tree, str(module.__file__), "exec", dont_inherit=True)
+            codes = {code.co_qualname: code for code in codes_in(compiled).values()}
+            undo.enter_context(patch.dict(vars(module), probe_functions(taken)))
+            for function in functions_in(module):
+                if (path, function.__code__.co_qualname) in edited:
+                    undo.callback(setattr, function, "__code__", function.__code__)
+                    function.__code__ = codes[function.__code__.co_qualname]
+        yield taken
+
+
+def untried_edits(taken: Collection[str]) -> list[str]:
+    """Describe each edited branch that was not taken, although its function was called."""
+    return [
+        f"{probe.path}:{probe.line} in {probe.function}: in the proof, {probe.missing}"
+        for probe in unexercised(edited_probes(), taken)
+        if probe.within is not None
+    ]

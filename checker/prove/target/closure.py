@@ -1,0 +1,152 @@
+"""Closes the induction: what a step leaves or sends is again something that the inputs cover.
+
+Each value has the type that its field declares. Each segment, topic and closing keeps the invariant
+that `listings` and `arbitrary` assume of it, in whichever field or message it occurs.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from functools import cache
+from typing import Any, NewType, get_args
+
+from malachi_model.checker.model.network.guarantees import was_listed, was_topic
+from malachi_model.checker.model.network.history import History
+from malachi_model.checker.prove.target.arbitrary import a_closing_has_only_answers_to_its_fences
+from malachi_model.checker.prove.target.history import Origin
+from malachi_model.checker.prove.target.lazy import AnySet, Few, Lazy, is_kept
+from malachi_model.checker.prove.target.records import Chunk, Run
+from malachi_model.checker.prove.target.requests import only_its_role_sends_it
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import (
+    Hint,
+    alternatives,
+    field_types,
+    is_record,
+    listed_values,
+    origin_of,
+)
+from malachi_model.checker.support.formulas import Formula, any_of, equal
+from malachi_model.reference.target import messages
+from malachi_model.reference.target.closing import Closing
+from malachi_model.reference.target.values import Segment, Topic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Record, TopicName
+
+
+def a_segment_was_once_listed(history: History, segment: Segment) -> Formula:
+    """[TGT-39] A node keeps and sends a segment only as a vnode once listed it."""
+    return was_listed(history, segment)
+
+
+def a_view_was_once_true(history: History, view: Topic) -> Formula:
+    """[TGT-37] A node keeps and sends the segments of a topic only as a vnode once listed them."""
+    return was_topic(history, view)
+
+
+def a_view_shows_what_was_requested(true_topics: Sequence[Topic], view: Topic) -> Formula:
+    """[TGT-21] A view has the ranges, the policy and the version that its vnode once had."""
+    if any(view is topic for topic in true_topics):
+        return True
+    if not (view.logs or view.metadata.ranges or view.metadata.topics):
+        return equal(view.version, 0)
+    return any_of(
+        *(
+            equal(view.version, topic.version)
+            for topic in tuple(true_topics)
+            if topic.name == view.name
+            if is_kept(topic, view, "metadata") or topic.metadata == view.metadata
+            if set(topic.logs) == set(view.logs)
+        )
+    )
+
+
+def a_view_is_kept_under_its_name(views: Map[TopicName, Topic]) -> Formula:
+    """[TGT-37] A node keeps a view under the name of its topic."""
+    return all(name == view.name for name, view in views.items())
+
+
+def require_closure(scene: Scene, may_send: Collection[type] = ()) -> None:
+    """Claim that the state and the messages of a step are valid inputs of the next one.
+
+    `may_send` are the messages about requests whose conditions the caller has claimed.
+    """
+    scene.require_guarantees(*scene.sends)
+    walk, node = _Walk(scene), scene.states[-1]
+    walk.visit(node, node.__class__, "the state")
+    for _, message in scene.sends:
+        walk.visit(message, messages.Message, "a message")
+        if message.__class__ not in may_send:
+            scene.require(only_its_role_sends_it, message)
+
+
+_STAND_INS: dict[type, tuple[type, ...]] = {
+    int: (bool, Few),
+    str: (int,),  # the name of a broker
+    bytes: (str, Origin),
+    Record: (Chunk,),
+}
+
+
+@cache
+def _member(hint: Hint, kind: type) -> Hint:
+    """Return the member of a union to which the values of a class belong, or None."""
+    for member in alternatives(hint):
+        if isinstance(member, NewType):
+            if found := _member(member.__supertype__, kind):
+                return found
+            continue
+        wanted = origin_of(member) or member
+        if (
+            kind is wanted
+            or kind in _STAND_INS.get(wanted, ())
+            or kind in map(type, listed_values(member))
+            or issubclass(kind, {str: str, tuple: Run, frozenset: AnySet}.get(wanted, ()))
+        ):
+            return member
+    return None
+
+
+class _Walk:
+    """Goes through all that a step has made. It reads no field that the step has left alone."""
+
+    def __init__(self, scene: Scene) -> None:
+        self.scene = scene
+        self.seen: dict[int, object] = {}
+
+    def visit(self, value: Any, hint: Hint, where: str) -> None:  # noqa: ANN401 - of any type
+        """Check a value against its type, and claim the invariants of its parts."""
+        kind = value.__class__
+        if kind is int and hint is int:
+            return
+        member = _member(hint, kind)
+        if member is None or (listed_values(member) and value not in listed_values(member)):
+            self.scene.uncovered = f"{where} is a {kind.__name__} that its type does not allow"
+        elif kind is member and is_record(kind):
+            self._visit_record(value, kind)
+        elif kind in {tuple, frozenset, Map}:
+            for part, its_hint in _parts(value, get_args(member)):
+                self.visit(part, its_hint, where)
+
+    def _visit_record(self, value: Any, kind: type) -> None:  # noqa: ANN401 - as above
+        scene = self.scene
+        if id(value) in self.seen or id(value) in scene.given:
+            return
+        self.seen[id(value)] = value
+        if kind is Segment:
+            scene.require(a_segment_was_once_listed, scene.history, value)
+        elif kind is Topic:
+            scene.require(a_view_was_once_true, scene.history, value)
+            scene.require(a_view_shows_what_was_requested, scene.true_topics, value)
+        elif kind is Closing:
+            scene.require(a_closing_has_only_answers_to_its_fences, scene, value)
+        hints = field_types(kind)
+        for name in value.lazy_changes if type(value) is Lazy else hints:
+            self.visit(getattr(value, name), hints[name], f"{kind.__name__}.{name}")
+
+
+def _parts(collection: Any, hints: tuple[Hint, ...]) -> Iterable[tuple[object, Hint]]:  # noqa: ANN401 - as above
+    """Return the elements of a collection, or its keys and values, each with its type."""
+    if isinstance(collection, Map):
+        return (part for entry in collection.items() for part in zip(entry, hints, strict=True))
+    if isinstance(collection, frozenset) or ... in hints:
+        return ((element, hints[0]) for element in collection)
+    return zip(collection, hints, strict=True)

@@ -1,0 +1,100 @@
+"""What the last recorded proof was about, from which follows what an edit touches.
+
+An obligation that called no edited function would take the same paths again. Any other edit, as of
+a class or of the proof itself, touches all obligations.
+"""
+
+import ast
+import builtins
+import json
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.definitions import definitions, hash_of_tree, parse_stripped
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.recorded_rules import TARGET, current_sources
+from malachi_model.checker.support.rule_copies import PACKAGE, module_of
+from malachi_model.checker.support.rule_edits import used_by_modules
+
+PATH = Path(__file__).with_suffix(".json")
+_FILES = (
+    "checker/prove/target/*.py",
+    *(f"checker/model/network/{name}.py" for name in ("guarantees", "history")),
+    *(f"spec/{name}.py" for name in ("commands", "maps", "replies", "values", "vocabulary")),
+)
+"""What the proof depends on, beside the rules and the solver."""
+
+
+def current_code() -> dict[str, tuple[str, ast.AST]]:
+    """Return each definition that the roles use, and each file of `_FILES`, with its hash."""
+    sources = current_sources()
+    used = used_by_modules(sources, f"{PACKAGE}.target.")
+    found: dict[str, tuple[str, ast.AST]] = {}
+    for file, source in sources.items():
+        tree = parse_stripped(source.decode("utf-8-sig"), is_typed=True)
+        for name, definition in definitions(tree.body):
+            full, node = f"{module_of(file)}.{name}", definition.node
+            if file.startswith(TARGET) or full in used:
+                is_header = isinstance(node, ast.ClassDef | ast.Import | ast.ImportFrom)
+                its_hash = hash_of_tree(ast.Constant(definition.declared) if is_header else node)
+                found[full.removeprefix(f"{PACKAGE}.")] = its_hash, node
+    for path in sorted(path for pattern in _FILES for path in INSTALLED.glob(pattern)):
+        tree = parse_stripped(path.read_text("utf-8-sig"), is_typed=True)
+        found[path.relative_to(INSTALLED).as_posix()] = hash_of_tree(tree), tree
+    return found
+
+
+def record(results: Sequence[Mapping[str, Any]]) -> None:
+    """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
+    cheapest_first = sorted(results, key=lambda result: result["paths"])
+    content = {
+        "calls": {result["step"]: " ".join(result["called"]) for result in cheapest_first},
+        "code": {name: its_hash for name, (its_hash, _) in current_code().items()},
+    }
+    try:
+        PATH.write_text(json.dumps(content, indent=0) + "\n", "utf-8")
+    except OSError as error:
+        raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
+
+
+class LastProof:
+    """The recorded proof, compared with the code as it is. Without a record, all is touched."""
+
+    def __init__(self) -> None:
+        try:
+            content = json.loads(PATH.read_bytes())
+            self.calls = {name: set(text.split()) for name, text in content["calls"].items()}
+            """The functions that each obligation has called."""
+            hashes = dict(content["code"])
+        except (OSError, ValueError, LookupError, TypeError, AttributeError):
+            self.calls, hashes = {}, {}
+        code = current_code()
+        self.edited = {name for name in code if code[name][0] != hashes.get(name)}
+        self.edited |= hashes.keys() - code.keys()
+        self._touches_all = not all(
+            name in code and _shows_in_calls(name, code[name][1], is_new=name not in hashes)
+            for name in self.edited
+        )
+
+    def touched(self, obligations: Collection[str]) -> list[str]:
+        """Return the obligations that the edit touches, those that run edited code first."""
+        new = [name for name in obligations if name not in self.calls]
+        known = [name for name in self.calls if name in obligations]
+        running = [name for name in known if self.calls[name] & self.edited]
+        return list(dict.fromkeys(new + running + (known if self._touches_all else [])))
+
+    def called_outside(self, touched: Collection[str]) -> set[str]:
+        """Return the functions that the other obligations have called."""
+        return {call for name in self.calls if name not in touched for call in self.calls[name]}
+
+
+def _shows_in_calls(name: str, node: ast.AST, *, is_new: bool) -> bool:
+    """Whether an edited definition matters only to obligations that call an edited function."""
+    word = name.rpartition(".")[2]
+    if not name.startswith("target.") or word.startswith("__") or hasattr(builtins, word):
+        return False  # a cache hides some calls outside the roles, and Python makes others
+    if isinstance(node, ast.FunctionDef):
+        return all(ast.unparse(each) == "property" for each in node.decorator_list)
+    return is_new and word.isidentifier() and isinstance(node, ast.Assign | ast.ImportFrom)

@@ -1,0 +1,230 @@
+"""Any segment, log or topic. Wherever one of them occurs, a vnode has once listed it so."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.guarantees import was_listed, was_log
+from malachi_model.checker.prove.target.lazy import is_lazy
+from malachi_model.checker.prove.target.names import BITS, NAME, POLICY, UNDEFINED_POLICY
+from malachi_model.checker.prove.target.narrowing import Varies, most_segments
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import build, makes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.target.values import Disk, Log, Seal, Segment, Topic
+from malachi_model.spec import vocabulary
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Range,
+    RangeId,
+    SegmentId,
+    Sequence,
+    State,
+    TopicName,
+)
+
+SUBJECT = "segment"
+"""The name of the segment that a message is about."""
+
+
+# Segments.
+
+
+@makes(RangeId)
+def any_range(scene: Scene, name: str) -> RangeId:
+    """Return a range id with any number."""
+    return RangeId(NAME, Sequence(scene.integer(f"{name}.seq", 0)))
+
+
+@makes(SegmentId)
+def segment_id(scene: Scene, name: str = SUBJECT, range_id: RangeId | None = None) -> SegmentId:
+    """Return any segment id. The first call with a name may fix its range."""
+
+    def make() -> SegmentId:
+        owner = range_id or any_range(scene, f"{name} range")
+        return SegmentId(owner, Sequence(scene.integer(f"{name} seq")))
+
+    found = scene.once(f"{name}.id", make)
+    scene.consider(found)
+    return found
+
+
+def disk_on(scene: Scene, name: str, broker: Broker) -> Disk:
+    """Return any disk of a broker."""
+    return Disk(broker, scene.integer(f"{name} disk {broker}"))
+
+
+def first_disks(scene: Scene, name: str = SUBJECT) -> tuple[Disk, ...]:
+    """Return the replicas of a head. Brokers are numbered so that these are 1, 2 and so on."""
+    return tuple(disk_on(scene, name, broker) for broker in scene.brokers[:-1])
+
+
+def start_of(scene: Scene, name: str = SUBJECT) -> int:
+    """Return the offset at which a segment starts."""
+    return scene.integer(f"{name}.start")
+
+
+def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_sealed: bool) -> Segment:
+    seal, moves = None, 0
+    if is_sealed:
+        seal = build(scene, Seal, f"{name}.seal", end=start + scene.integer(f"{name} length", 0))
+        moves = scene.integer(f"{name}.moves", 0)
+    replicas = first_disks(scene, f"{name} listed" if is_sealed else name)
+    found = build(
+        scene, Segment, name, id=its_id, start=start, replicas=replicas, seal=seal, moves=moves
+    )
+    invariant = partial(was_listed, scene.before, found)
+    if is_lazy(found) or is_lazy(seal):  # then the formula may depend on further choices
+        scene.assume(invariant())
+    else:
+        scene.assume(scene.remembered((name, is_sealed, *scene.terms_of(its_id, start)), invariant))
+    return scene.give(found)
+
+
+def head(scene: Scene, name: str = SUBJECT) -> Segment:
+    """Return any segment without a seal."""
+    return _segment_at(scene, name, segment_id(scene, name), start_of(scene, name), is_sealed=False)
+
+
+@makes(Segment)
+def segment(scene: Scene, name: str = SUBJECT) -> Segment:
+    """Return any segment, with or without a seal."""
+    its_id, start = segment_id(scene, name), start_of(scene, name)
+    return _segment_at(scene, name, its_id, start, scene.may(f"{name} is sealed"))
+
+
+# Logs.
+
+
+def past_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
+    """Return any listing that a range once had, with up to so many segments."""
+    count = scene.pick(f"the segments of {name}", *range(most + 1))
+    has_head = count > 0 and scene.may(f"{name} has a head")
+    first_seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
+    segments, edge = [], start
+    for place in range(count):
+        its_id = SegmentId(range_id, Sequence(first_seq + place))
+        scene.consider(its_id)
+        is_sealed = place < count - 1 or not has_head
+        listed = _segment_at(scene, f"{name}.{place}", its_id, edge, is_sealed)
+        segments.append(listed)
+        edge = edge if listed.seal is None else listed.seal.end
+    log = build(scene, Log, name, start=start, segments=tuple(segments), next_seq=first_seq + count)
+    scene.assume(was_log(scene.before, range_id, log))
+    return log
+
+
+# Topics.
+
+
+class Block(NamedTuple):
+    """A range. Its parents are counted from the first range of its topic."""
+
+    key_start: int
+    key_end: int
+    parents: tuple[int, ...] = ()
+
+
+class Shape(NamedTuple):
+    """The ranges that a name has had."""
+
+    deleted: int
+    """So many belonged to topics that are deleted."""
+    blocks: tuple[Block, ...]
+
+
+SIZE = 1 << BITS
+_NEW = (Block(0, SIZE),)
+_SPLIT = (*_NEW, Block(0, SIZE // 2, (0,)), Block(SIZE // 2, SIZE, (0,)))
+SHAPES: Mapping[str, Shape] = {
+    "new": Shape(0, _NEW),
+    "missing": Shape(0, ()),
+    "deleted": Shape(1, ()),
+    "created again": Shape(1, _NEW),
+    "split": Shape(0, _SPLIT),
+    "merged": Shape(0, (*_SPLIT, Block(0, SIZE, (0, 1, 2)))),
+}
+
+
+@makes(Topic)
+def topic(
+    scene: Scene,
+    name: str,
+    called: TopicName = NAME,
+    any_log: Callable[[Scene, str, RangeId, int], Log] = past_log,
+) -> Topic:
+    """Return any topic. Its shape, and each of its logs, is chosen when a step reads it."""
+    chosen: dict[int, Log] = {}
+
+    def shape() -> Shape:
+        shapes = [each for each in SHAPES if each != "merged" or Varies.MERGES in scene.case.varies]
+        return SHAPES[scene.vary(Varies.RANGES, f"{name} is", *shapes)]
+
+    def read(range_id: RangeId, field: str) -> object:
+        if range_id.seq not in chosen:
+            listed = sum(len(log.segments) for log in chosen.values())
+            most = most_segments(scene.case, scene.bounds) - listed
+            chosen[range_id.seq] = any_log(scene, f"{name} r{range_id.seq}", range_id, most)
+        return getattr(chosen[range_id.seq], field)
+
+    def lazy_log(range_id: RangeId) -> Log:
+        makers = {each: partial(read, range_id, each) for each in ("start", "segments", "next_seq")}
+        return scene.give(build(scene, Log, f"{name} r{range_id.seq}", **makers), range_id)
+
+    def logs() -> Map[RangeId, Log]:
+        count = shape().deleted + len(shape().blocks)
+        range_ids = (RangeId(called, Sequence(seq)) for seq in range(count))
+        return Map((range_id, lazy_log(range_id)) for range_id in range_ids)
+
+    def metadata() -> Metadata:
+        return _metadata(scene, f"{name}.metadata", called, shape())
+
+    found = build(scene, Topic, name, name=called, metadata=metadata, logs=logs)
+    scene.true_topics.append(found)
+    return scene.give(found)
+
+
+def _metadata(scene: Scene, name: str, called: TopicName, shape: Shape) -> Metadata:
+    def state() -> State:
+        return scene.vary(Varies.RANGES, f"{name} state", *list(State))
+
+    def id_of(place: int) -> RangeId:
+        return RangeId(called, Sequence(shape.deleted + place))
+
+    retired = {parent for block in shape.blocks for parent in block.parents}
+    blocks = {
+        id_of(place): build(
+            scene,
+            Range,
+            f"{name} range {place}",
+            key_start=block.key_start,
+            key_end=block.key_end,
+            keyspace_size=SIZE,
+            state=State.SEALED if place in retired else state,
+            parents=tuple(map(id_of, block.parents)),
+        )
+        for place, block in enumerate(shape.blocks)
+    }
+    ranges = Map(blocks)
+    listed = build(
+        scene,
+        vocabulary.Topic,
+        f"{name} topic",
+        keyspace_size=SIZE,
+        state=state,
+        next_range_seq=shape.deleted + len(ranges),
+        policy=partial(
+            scene.vary, Varies.POLICIES, f"{name} policy", None, POLICY, UNDEFINED_POLICY
+        ),
+    )
+    return build(
+        scene,
+        Metadata,
+        name,
+        topics=Map({called: listed} if ranges else {}),
+        ranges=ranges,
+        segments=Map(),
+        committed=Map(),
+        migrating=frozenset(),
+    )

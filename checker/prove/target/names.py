@@ -1,0 +1,83 @@
+"""The names that the proof uses, and strings of which it knows nothing."""
+
+from collections.abc import Collection
+from functools import total_ordering
+from typing import Any, NoReturn, cast
+
+from malachi_model.checker.prove.integers import NotSymbolicError
+from malachi_model.checker.prove.target.lazy import either_answer
+from malachi_model.spec.vocabulary import PolicyName, RangeId, Sequence, TopicName, VnodeId
+
+
+class Name(str):
+    """A name that stands for all names. A role may compare and hash it, but not take it apart."""
+
+    __slots__ = ()
+
+    def __getattribute__(self, method: str) -> object:
+        if method in {"startswith", "endswith"}:
+            return lambda part: either_answer(f"{self} {method} {part}")
+        if method.startswith("_") or method == "encode" or not hasattr(str, method):
+            return super().__getattribute__(method)
+        raise NotSymbolicError(f"it calls {method} on a name, which may be any")
+
+    def __contains__(self, part: object) -> bool:
+        return either_answer(f"{self} contains {part}")
+
+    def __getitem__(self, _: object) -> NoReturn:
+        raise NotSymbolicError("it takes a part of a name, which may be any")
+
+
+@total_ordering
+class AnyString:
+    """Any string, as an unknown integer. It can only be compared and hashed."""
+
+    __class__ = str  # type: ignore[assignment] # what isinstance answers by
+
+    def __init__(self, code: int, keys: Collection[object]) -> None:
+        self.code = code
+        self.keys = keys
+        """The plain values among which a role may look it up."""
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, str | bytes | int) and self.code == code_of(other)
+
+    def __lt__(self, other: object) -> bool:
+        return self.code < code_of(other)
+
+    def __hash__(self) -> int:
+        return next((hash(key) for key in self.keys if self == key), 0)
+
+    def __bool__(self) -> bool:
+        return self.code != code_of("")
+
+    def __str__(self) -> NoReturn:
+        raise NotSymbolicError("it needs the letters of a string, which may be any")
+
+
+def code_of(name: Any) -> int:  # noqa: ANN401 - a string, bytes, or a broker
+    """Return the integer that stands for a string. The name of a broker is one already."""
+    if type(name) is AnyString:
+        return name.code
+    if isinstance(name, int):
+        return name
+    return -int.from_bytes(b"\1" + (name if isinstance(name, bytes) else name.encode()))
+
+
+def string_of(code: int) -> str | None:
+    """Return the plain string that an integer stands for, if there is one."""
+    written = abs(code).to_bytes(code.bit_length() // 8 + 1)
+    text = written[1:].decode(errors="replace")
+    return text if code_of(text) == code and text.isprintable() else None
+
+
+NAME, OTHER = cast("tuple[TopicName, TopicName]", (Name("t"), Name("u")))
+"""The topic that an event is about, and another one."""
+ROOT = RangeId(NAME, Sequence(0))
+POLICY, UNDEFINED_POLICY = PolicyName(Name("p")), PolicyName(Name("q"))
+OWNER, SUCCESSOR, UNDEFINED_VNODE = VnodeId("v1"), VnodeId("v2"), VnodeId("v3")
+TOKENS = {OWNER: 1 << 31, SUCCESSOR: (1 << 32) - 1}
+"""With these, the successor takes `NAME` over, and leaves `OTHER` where it is."""
+BITS = 2
+KEYS = (None, b"0")
+"""A key in each half of a topic's keyspace."""

@@ -1,0 +1,62 @@
+"""Lemmas on the functions that count a majority, for other numbers of replicas than the proof's.
+
+With three replicas, "the primary and one more" and "all but one" are majorities too.
+"""
+
+from collections.abc import Callable, Mapping
+
+from malachi_model.checker.model.network.history import end_of, majority
+from malachi_model.checker.prove.target import arbitrary, listings, store_steps
+from malachi_model.checker.prove.target.listings import SUBJECT
+from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.support.formulas import Formula, all_of, ascending
+from malachi_model.reference.target import closing, store
+from malachi_model.reference.target.messages import Status
+
+
+def an_agreed_end_has_two_majorities(heard: closing.Closing, end: int) -> Formula:
+    """[TGT-18] A majority is fenced at or below the end of a seal, and a majority reaches it."""
+    ends = [heard.ends.get(disk) for disk in heard.segment.replicas]
+    return all_of(
+        majority(reported is not None and ascending(reported, end) for reported in ends),
+        majority(reported is not None and ascending(end, reported) for reported in ends),
+    )
+
+
+def a_majority_reaches_the_committed_end(ends: list[int], committed: int) -> Formula:
+    """[TGT-8] A majority of the replicas has confirmed all records below the committed end."""
+    return majority(ascending(committed, end) for end in ends)
+
+
+def _count_fences(scene: Scene) -> None:
+    scene.set_replicas(scene.pick("replicas", *QUORUM_SIZES))
+    heard, end = arbitrary.closing(scene, "closing"), scene.integer("end")
+    if scene.call(closing.is_agreed, closing=heard, end=end):
+        scene.require(an_agreed_end_has_two_majorities, heard, end)
+
+
+def _count_confirmations(scene: Scene) -> None:
+    scene.set_replicas(scene.pick("replicas", *QUORUM_SIZES))
+    head = listings.head(scene)
+    primary, *followers = head.replicas
+    copy = store_steps.any_copy(scene, SUBJECT, primary, Status.OPEN)
+    assert copy is not None
+    lead = store_steps.any_lead(scene, SUBJECT, None)
+    committed = scene.call(store.committed_end, segment=head, copy=copy, lead=lead)
+    ends = [end_of(copy.span), *(lead.held.get(disk, head.start) for disk in followers)]
+    scene.require(a_majority_reaches_the_committed_end, ends, committed)
+
+
+QUORUM_LEMMAS: Mapping[str, Callable[[Scene], None]] = {
+    "a majority is fenced": _count_fences,
+    "a majority has confirmed": _count_confirmations,
+}
+COUNTED_BY = {
+    "a coordinator gets Fenced": "target.closing.is_agreed",
+    "a frontend gets Fenced": "target.closing.is_agreed",
+    "a store gets Append": "target.store.committed_end",
+    "a store gets Holds": "target.store.committed_end",
+    "a store gets Read": "target.store.committed_end",
+}
+"""The steps that count a majority. The lemmas say nothing of one that counts in another way."""

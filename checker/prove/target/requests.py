@@ -1,0 +1,171 @@
+"""What it means that a removal was requested. These conditions call no function of the roles.
+
+They follow an operator's command from its client to the metadata of the topic. So a view lacks a
+range only if a client has deleted its topic, and names only a policy that a client has bound. That
+is what `removal_requests` reads.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from malachi_model.checker.model.network.nodes import Event
+from malachi_model.checker.prove.target.lazy import is_kept
+from malachi_model.checker.support.formulas import Formula, all_of, ascending, equal
+from malachi_model.reference.target.events import Delivery
+from malachi_model.reference.target.messages import (
+    Decided,
+    Entry,
+    Forward,
+    Handover,
+    Joined,
+    Message,
+    Operate,
+    Produce,
+    Request,
+    Response,
+    TopicCommand,
+    View,
+)
+from malachi_model.reference.target.values import RequestId, Topic
+from malachi_model.spec.commands import BindTopicPolicy, CreateTopic, DeleteTopic
+from malachi_model.spec.replies import Refusal
+from malachi_model.spec.vocabulary import Page, Placement, RangeId, Sequence, State
+
+
+def received(event: Event | None, *kinds: type) -> Any:  # noqa: ANN401 - of one of these kinds
+    """Return the message that an event delivers, if it is of one of some kinds, and else None."""
+    is_wanted = isinstance(event, Delivery) and isinstance(event.message, kinds)
+    return event.message if is_wanted else None  # type: ignore[union-attr]
+
+
+def only_its_role_sends_it(message: Message) -> Formula:
+    """[TGT-28] No node makes up a request, a command, its confirmation or a handover."""
+    if isinstance(message, Decided | Response):
+        return isinstance(message.result, Refusal | Placement | Page)
+    return not isinstance(message, Request | Operate | Handover | Joined)
+
+
+# At a frontend.
+
+Asked = Callable[[RequestId], object]
+"""Returns the operation that a client has sent with a request, or None."""
+
+
+def a_command_is_that_of_its_client(event: Event, sent: Operate, asked: Asked) -> Formula:
+    """[TGT-43] A frontend sends the command that it was given, for the version that it has read."""
+    view = received(event, View)
+    if view is None or sent.command != asked(sent.request):
+        return False
+    return equal(sent.version, view.topic.version)
+
+
+def only_the_vnode_confirms_a_command(event: Event, sent: Response, asked: Asked) -> Formula:
+    """[TGT-43] A frontend confirms a command only after the vnode, and a batch with its offsets."""
+    if isinstance(sent.result, Refusal | Placement):
+        return True
+    decided = received(event, Decided)
+    if decided is not None and decided.request == sent.request and decided.result == sent.result:
+        return True
+    return not isinstance(asked(sent.request), TopicCommand | Produce | None)
+
+
+# At a vnode.
+
+
+def accepted_command(event: Event, before: Entry, after: Entry) -> Operate | None:
+    """Return the command that a step has decided for the first time, and has not refused."""
+    operate: Operate | None = received(event, Operate)
+    if operate is None or is_kept(before, after, "decided"):
+        return None
+    earlier = before.decided.get(operate.request.client)
+    is_new = earlier is None or earlier[0] < operate.request.number
+    return operate if is_new and _is_confirmed(after, operate.request) else None
+
+
+def _is_confirmed(entry: Entry, request: RequestId) -> bool:
+    number, result = entry.decided.get(request.client, (None, None))
+    return number == request.number and not isinstance(result, Refusal)
+
+
+def a_vnode_confirms_what_it_accepted(event: Event, entry: Entry | None, sent: Decided) -> Formula:
+    """[TGT-30] A vnode confirms a command only if it remembers that it has applied it."""
+    if isinstance(sent.result, Refusal):
+        return True
+    forward = received(event, Forward)
+    if forward is not None and forward.request == sent.request:
+        return True
+    return entry is not None and _is_confirmed(entry, sent.request)
+
+
+def a_vnode_remembers_its_decisions(before: Entry, after: Entry) -> Formula:
+    """[TGT-30] A result stays until its client's next one, and none acknowledges a record."""
+    if is_kept(before, after, "decided"):
+        return True
+    kept = (
+        later is not None and (later is earlier or ascending(earlier[0] + 1, later[0]))
+        for client, earlier in before.decided.items()
+        for later in [after.decided.get(client)]
+    )
+    results = (result for _, result in after.decided.values())
+    return all_of(*kept, not any(isinstance(result, Placement | Page) for result in results))
+
+
+def a_command_is_for_one_version(accepted: Operate | None, before: Topic, after: Topic) -> Formula:
+    """[TGT-30] A command applies only to the version that it names, which never returns."""
+    if accepted is None:
+        return ascending(before.version, after.version)
+    is_current = equal(accepted.version, before.version)
+    return all_of(is_current, ascending(before.version + 1, after.version))
+
+
+def only_a_deletion_unlists_a_range(command: object, before: Topic, after: Topic) -> Formula:
+    """[TGT-28] A range stays in the metadata until a client deletes its topic, and not longer."""
+    old, new = set(before.metadata.ranges), set(after.metadata.ranges)
+    added = set(after.logs) - set(before.logs)
+    is_deleted = isinstance(command, DeleteTopic) and command.topic == before.name
+    return new == (set() if is_deleted else old | added)
+
+
+def a_topic_has_the_policy_that_was_bound(command: object, before: Topic, after: Topic) -> Formula:
+    """[TGT-28] A topic has the policy of the last binding that was confirmed, and at first none."""
+    old, new = before.metadata.topics.get(before.name), after.metadata.topics.get(before.name)
+    if new is None:
+        return True
+    if isinstance(command, BindTopicPolicy) and command.topic == before.name:
+        return new.policy == command.policy
+    if old is None:
+        return new.policy is None
+    return is_kept(old, new, "policy") or new.policy == old.policy
+
+
+def a_deletion_ends_before_the_name_is_used_again(command: object, before: Topic) -> Formula:
+    """[TGT-31] A topic is created only when no deleted range of its name can take a record."""
+    if not isinstance(command, CreateTopic):
+        return True
+    return all(it.seal is not None for log in before.logs.values() for it in log.segments)
+
+
+def the_ranges_of_a_topic_fit_together(topic: Topic) -> Formula:
+    """[TGT-29] Ranges count upward, each is retired by its children, and the rest tile the keys."""
+    metadata = topic.metadata
+    ids = [RangeId(topic.name, Sequence(seq)) for seq in range(len(topic.logs))]
+    live = ids[len(ids) - len(metadata.ranges) :]
+    if metadata.segments or metadata.committed or metadata.migrating:
+        return False
+    if set(topic.logs) != set(ids) or set(metadata.ranges) != set(live):
+        return False
+    if set(metadata.topics) != {range_id.topic for range_id in live}:
+        return False
+    if not live:
+        return True
+    listed, blocks = metadata.topics[topic.name], [metadata.ranges[each] for each in live]
+    retired = {parent for block in blocks for parent in block.parents}
+    leaves = [metadata.ranges[each] for each in live if each not in retired]
+    starts, ends = sorted(it.key_start for it in leaves), sorted(it.key_end for it in leaves)
+    return (
+        listed.next_range_seq == len(ids)
+        and all(set(block.parents) <= set(live[:place]) for place, block in enumerate(blocks))
+        and all(metadata.ranges[each].state is State.SEALED for each in retired)
+        and all(block.state is listed.state for block in leaves)
+        and [*starts, listed.keyspace_size] == [0, *ends]
+    )

@@ -1,0 +1,208 @@
+"""Any value of a type, from its annotations.
+
+`arbitrary` and `listings` add the types that have an invariant or need a stand-in.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from functools import cache, partial
+from types import FunctionType, NoneType, UnionType
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Literal,
+    NewType,
+    TypeVar,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+from malachi_model.checker.prove.target.constants import string_keys
+from malachi_model.checker.prove.target.lazy import Lazy
+from malachi_model.checker.prove.target.names import AnyString
+from malachi_model.checker.prove.target.narrowing import FIELDS, MOST_ELEMENTS
+from malachi_model.reference.target.values import Settings
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
+
+if TYPE_CHECKING:
+    from malachi_model.checker.prove.target.scene import Scene
+
+Value = TypeVar("Value")
+Maker = TypeVar("Maker", bound=Callable[..., object])
+Hint = Any
+"""A type, as an annotation gives it."""
+
+_MAKERS: dict[Hint, Callable[..., object]] = {}
+_NARROWED = {
+    (kind, name): hint
+    for kinds in FIELDS.values()
+    for kind in kinds
+    for name, hint in kinds[kind].items()
+}
+
+
+class UncoveredError(Exception):
+    """Raised when the protocol has a value that the inputs of the proof cannot stand for."""
+
+
+def makes(hint: Hint) -> Callable[[Maker], Maker]:
+    """Let the decorated function choose all values of a type. It takes a scene and a name."""
+
+    def register(maker: Maker) -> Maker:
+        _MAKERS[hint] = maker
+        return maker
+
+    return register
+
+
+def any_of_type(scene: "Scene", hint: Hint, name: str) -> Any:  # noqa: ANN401, PLR0911 - one case for each kind of type
+    """Return any value of a type. The names of its unknowns begin with `name`."""
+    if hint is int:
+        return scene.integer(name)
+    if hint in _MAKERS:
+        return _MAKERS[hint](scene, name)
+    if hint in {str, bytes}:
+        return AnyString(scene.integer(name), string_keys())
+    if isinstance(hint, NewType):
+        return any_of_type(scene, hint.__supertype__, name)
+    if values := listed_values(hint):
+        return scene.pick(name, *values)
+    if (kinds := alternatives(hint)) != (hint,):
+        return any_of_type(scene, scene.pick(f"the type of {name}", *kinds), name)
+    if is_record(hint):
+        return build(scene, hint, name)
+    return _any_collection(scene, hint, name)
+
+
+def _any_collection(scene: "Scene", hint: Hint, name: str) -> object:
+    kind, parts = origin_of(hint), get_args(hint)
+    if kind is Map:
+        if not scene.may(f"{name} has an entry"):
+            return Map()
+        key = any_of_type(scene, parts[0], f"{name} key")
+        return Map({key: any_of_type(scene, parts[1], f"{name} value")})
+    if kind not in {tuple, frozenset}:
+        raise UncoveredError(
+            f"the proof cannot choose every {getattr(hint, '__name__', hint)} for {name}:"
+            " use int, bool, str, an enum, a dataclass, a tuple, a frozenset or a Map"
+        )
+    if kind is frozenset or ... in parts:
+        parts = parts[:1] * scene.pick(f"the length of {name}", *range(MOST_ELEMENTS + 1))
+    return kind(any_of_type(scene, part, f"{name}.{place}") for place, part in enumerate(parts))
+
+
+def build(
+    scene: "Scene",
+    kind: type[Value],
+    name: str,
+    renamed: Mapping[str, str] | None = None,
+    /,
+    **narrowed: object,
+) -> Value:
+    """Return any value of a dataclass or a named tuple, but with some fields narrowed.
+
+    A field that needs a choice, or is given as a function, is made when a step first reads it.
+    `renamed` gives fields other names than `name.field`, so that a state can share their unknowns.
+    """
+    values = dict(narrowed)
+    for field, hint in _free_fields(cast("type", kind), tuple(narrowed)):
+        its_name = (renamed or {}).get(field, f"{name}.{field}")
+        is_plain = hint is int
+        values[field] = (
+            scene.integer(its_name) if is_plain else partial(any_of_type, scene, hint, its_name)
+        )
+    later: dict[str, Any] = {
+        field: value for field, value in values.items() if type(value) in {FunctionType, partial}
+    }
+    if later and _can_be_lazy(cast("type", kind)):
+        known = {field: value for field, value in values.items() if field not in later}
+        return cast("Value", Lazy(kind, later, known))
+    return kind(**values | {field: make() for field, make in later.items()})
+
+
+@cache
+def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]]:
+    hints = field_types(kind)
+    for name in narrowed:
+        if name not in hints or hints[name] != _NARROWED.get((kind, name)):
+            raise UncoveredError(
+                f"the proof narrows {kind.__name__}.{name}, whose type has changed:"
+                " see checker/prove/target/narrowing.py"
+            )
+    return [(name, hint) for name, hint in hints.items() if name not in narrowed]
+
+
+@cache
+def _can_be_lazy(kind: type) -> bool:
+    """Whether a class has no special method that a `Lazy` would bypass."""
+    if kind is Settings:  # `substitutes` watches its special methods
+        return True
+    return is_dataclass(kind) and not special_methods(kind)
+
+
+def special_methods(kind: type) -> list[FunctionType]:
+    """Return the methods such as `__eq__` that somebody has written for a class."""
+    return [
+        method
+        for base in kind.__mro__
+        for name, method in vars(base).items()
+        if name.startswith("__") and isinstance(method, FunctionType) and "annotate" not in name
+        if method.__code__.co_qualname == f"{base.__qualname__}.{name}"
+        if base.__module__.startswith("malachi_model.")
+    ]
+
+
+@cache
+def field_types(kind: Hint) -> dict[str, Hint]:
+    """Return the type of each field of a dataclass or a named tuple."""
+    try:
+        hints = get_type_hints(kind)
+    except NameError as error:
+        raise UncoveredError(f"a type in {kind.__name__} cannot be read: {error}") from None
+    return {each.name: hints[each.name] for each in fields(kind)} if is_dataclass(kind) else hints
+
+
+def origin_of(hint: object) -> Hint:
+    """Return a type without its arguments, such as `tuple`, or None if it has none."""
+    return get_origin(hint)
+
+
+@cache
+def is_record(hint: Hint) -> bool:
+    """Whether a type is a dataclass or a named tuple."""
+    return isinstance(hint, type) and (is_dataclass(hint) or hasattr(hint, "_fields"))
+
+
+@cache
+def listed_values(hint: Hint) -> tuple[object, ...]:
+    """Return all values of a type that has only a few, and else nothing."""
+    if hint is NoneType:
+        return (None,)
+    if hint is bool:
+        return (False, True)
+    if origin_of(hint) is Literal:
+        return get_args(hint)
+    return tuple(hint) if isinstance(hint, type) and issubclass(hint, Enum) else ()
+
+
+@cache
+def alternatives(hint: Hint) -> tuple[Hint, ...]:
+    """Return the members of a union, with None first. A `Refusal` is one of its subclasses."""
+    if hint is Refusal:
+        return _refusals(Refusal)
+    if origin_of(hint) not in {Union, UnionType}:
+        return (hint,)
+    kinds = (kind for member in get_args(hint) for kind in alternatives(member))
+    return tuple(sorted(kinds, key=lambda kind: kind is not NoneType))
+
+
+def _refusals(base: type) -> tuple[type, ...]:
+    # A dataclass with slots is made twice, and only the second class is in use.
+    subclasses: list[type] = base.__subclasses__()
+    kinds = {(kind.__module__, kind.__name__): kind for kind in subclasses}
+    return tuple(each for kind in kinds.values() for each in (kind, *_refusals(kind)))

@@ -1,0 +1,115 @@
+"""The proofs in a copy of the checkout whose rules are edited."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from bench.checkouts import ROOT, Checkout
+from bench.design_changes import PATCHES as DESIGN_CHANGES
+from bench.design_changes import patched
+from bench.lossy_edits import PATCHES, PROVE, verdict_of
+from malachi_model.checker.support.exits import Exit
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
+]
+STORE = "reference/target/store.py"
+GUARANTEES = "checker/model/network/guarantees.py"
+GUIDE = (ROOT / "docs/guides/prove-a-change.md").read_text("utf-8")
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("proofs"))
+
+
+def news_after_edit(copy):
+    program = (
+        "import json; from malachi_model.checker.commands.proofs import after_edit;"
+        "print(json.dumps(after_edit.proof_after_edit(1).as_json()))"
+    )
+    variables = os.environ | copy.variables
+    return json.loads(subprocess.check_output([sys.executable, "-c", program], env=variables))
+
+
+@pytest.mark.long_except("leader-only-field")
+@pytest.mark.parametrize(
+    "patch",
+    [*sorted(PATCHES.glob("*.patch")), DESIGN_CHANGES / "harmful-seal-by-two.patch"],
+    ids=lambda patch: patch.stem,
+)
+def test_an_edit_that_loses_records_is_refuted(copy, patch):
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
+
+    assert verdict == "refuted", reason
+
+
+@pytest.mark.long
+def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
+    with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
+        verdict, reason = verdict_of(copy.run(*PROVE))
+
+    assert verdict == "proved", reason
+
+
+def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
+    with copy.edited(STORE, copy.with_first_line(STORE, "send_tail", "asker = (asker,)[0]")):
+        news = news_after_edit(copy)
+
+    assert (news["verdict"], news["held"]) == ("proved", ["a store gets SendTail"])
+
+
+def test_a_branch_that_no_path_takes_leaves_the_proof_undecided(copy):
+    line = "if message.segment.id.range_id.topic == 'scratch': return ()"
+    with copy.edited(STORE, copy.with_first_line(STORE, "send_tail", line)):
+        news = news_after_edit(copy)
+
+    assert news["verdict"] == "unknown"
+    assert re.search(rf"{STORE}:\d+: no path takes .*'scratch'` is true", news["lines"][1])
+
+
+def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
+    rolling, line = "reference/rolling.py", "if front is None: return ()"
+    program = """
+from malachi_model.checker.commands.proofs.prove import with_untried_edits
+from malachi_model.checker.prove.proof_run import Proofs, ProofSetup, obligations
+asked = ProofSetup(segments=1)
+proofs = Proofs(asked, asked.rules(None))
+for name in obligations(asked.rules(None), 1):
+    if "record" in name and "exercised" in proofs.prove_and_cache(name)[0]:
+        print(with_untried_edits([proofs.cached_result(name)])[1]["unknown"])
+        break
+"""
+    with copy.edited(rolling, copy.with_first_line(rolling, "record_seal", line)):
+        variables = os.environ | copy.variables
+        said = subprocess.check_output([sys.executable, "-c", program], env=variables, text=True)
+
+    assert re.match(rf"{rolling}:\d+ in record_seal: .*`front is None` was never true", said)
+
+
+@pytest.mark.long_except("part")
+@pytest.mark.parametrize("extent", ["part", "whole"])
+def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, extent, tmp_path):
+    roles, guarantee = re.findall(r"(?s)```diff\n(.*?)```", GUIDE)
+    (tmp_path / "roles.patch").write_text(roles)
+    words = ("Purge", "Expire") if extent == "part" else ()
+    with (
+        patched(copy, tmp_path / "roles.patch"),
+        copy.edited(GUARANTEES, (copy.root / GUARANTEES).read_text("utf-8")),
+    ):
+        before = copy.run("prove", "--protocol", "target", "--edited", "--runs", "2", "--jobs", "1")
+        command = ["git", "apply"]
+        subprocess.run(command, input=guarantee, text=True, cwd=copy.root, check=True)
+        after = copy.run("prove", "--protocol", "target", "--jobs", "1", *words)
+
+    assert before.returncode == Exit.BROKEN
+    assert before.stdout.startswith(re.search(r"(?s)```text\n(.*?)```", GUIDE)[1])
+    assert "No harm in 2 random runs" in before.stdout
+    assert ("2 of 2 chosen obligations hold" if words else "\nproved: ") in after.stdout
