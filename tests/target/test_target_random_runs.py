@@ -42,7 +42,7 @@ def test_the_judge_of_client_histories_agrees(count, monkeypatch):
     assert due > 0.8 * count
     assert races["two-failovers"] >= count / 20
     if count >= len(DEFAULT_SEEDS):
-        assert races["disks-in-turn"] >= count / 15
+        assert races["disks-in-turn"] >= count / 10
         assert races.keys() == RACES.keys()
 
 

@@ -11,7 +11,7 @@ from malachi_model.checker.model.network.random_runs import play_script, serve_a
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Tick
-from malachi_model.reference.target.messages import Produce, Replicate
+from malachi_model.reference.target.messages import Produce, Replicate, Roll
 from malachi_model.spec.clauses import TARGET, page
 from malachi_model.spec.commands import SplitRange
 from tests.support.target_edits import edited
@@ -71,6 +71,22 @@ def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
         stage.do(Restart("b2"))
 
         assert served(stage).broken == UNSERVED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_a_storm_of_empty_tails_breaks_no_promise(replicas):
+    stage = Stage(replicas=replicas)
+    stage.begin(batch("a"), lose=kind("Replicate"))
+    primary, _, *others = stage.brokers()
+    stage.is_cut = lambda message: message.to in others
+    for _ in range(8):
+        stage.begin(Roll(ROOT), hold=kind("SendTail"))
+    stage.do(LoseDisk(primary))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (replicas == 3, set())
 
 
 def test_a_dead_broker_does_not_return():

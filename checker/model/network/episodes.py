@@ -416,9 +416,12 @@ class Episodes:
     def _lose_brokers_in_turn(self) -> None:
         """Let brokers die or return blank, with time for healing after each."""
         dice, victims = self.dice, self.victims
+        self._reconnect()
         lagging, self.traffic.lagging = self.traffic.lagging, []
-        for broker in dice.sample(self.brokers, dice.choice((2, 2, 3))):
+        for _ in range(dice.choice((2, 2, 3))):
             self._ask("produce")
+            listed = {disk.broker for each in self.player.truth.listed() for disk in each.replicas}
+            broker = dice.choice(sorted(listed - self.network.dead) or self.brokers)
             may_die = len(self.network.dead) < self._spares() and dice.chance(0.8)
             if (loss := victims.death(broker) if may_die else victims.lost_disk(broker)) is None:
                 continue

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import get_args
 
-from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk
+from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk, Stop
 from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Truth
@@ -72,7 +72,8 @@ class Races:
         before, message = played.before, played.message
         if type(message) in UNEVENTFUL:
             return
-        if isinstance(played.action, LOSSES):
+        is_death = isinstance(played.action, Stop) and played.action.is_final
+        if isinstance(played.action, LOSSES) or (is_death and isinstance(before, Store)):
             self.reached.update(self._of_loss(played))
         elif isinstance(before, Coordinator):
             if not isinstance(played.action, Deliver) and self._do_failovers_overlap():
@@ -101,7 +102,7 @@ class Races:
         assert isinstance(played.before, Store)
         segments = list(self.truth.listed())
         listed = {disk for segment in segments for disk in segment.replicas}
-        if isinstance(played.action, LoseDisk) and played.before.disk in listed:
+        if isinstance(played.action, LoseDisk | Stop) and played.before.disk in listed:
             if self._lost and self._lost.isdisjoint(listed):
                 yield "disks-in-turn"
             self._lost.add(played.before.disk)

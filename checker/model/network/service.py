@@ -58,6 +58,8 @@ LEAST_CAPACITY = 4
 """Consumers make progress if each link carries so many messages in a tick."""
 MOST_MESSAGES = 20_000
 """A round with more messages is taken for one that never ends."""
+STORM = 1_000
+"""A round seldom has so many messages, unless they multiply."""
 ROUND_MS = 10
 SHARE_OF_STORES = 0.7
 """How often a primary is cut off from the other stores, and not from the frontend."""
@@ -105,6 +107,8 @@ class Service:
         self.live = frozenset(layout.brokers) - stopped
         self.dead = frozenset(layout.brokers) & stopped
         self.frontends = [each for each in layout.frontends if each not in stopped]
+        self._forfeited = player.losses.forfeited | player.losses.forfeited_without(self.dead)
+        """A broker that is still stopped counts as one that dies now."""
         self.is_due = False
         self._slow_rounds = 0
         """For how many rounds requests have waited, on links that were neither cut nor limited."""
@@ -120,12 +124,9 @@ class Service:
         for node, skew in sorted(self.network.skews.items()):
             if skew:
                 self.player.do(SetClock(node, 0))
-        # A broker that is still stopped counts as one that dies now.
-        losses = self.player.losses
-        forfeited = losses.forfeited | losses.forfeited_without(self.dead)
         for _ in range(0 if is_faultless else RECOVERY_ROUNDS):
             self._round(self._writes())
-        self.is_due = self._is_control_plane_up() and self._are_brokers_enough(forfeited, self.dead)
+        self.is_due = self._is_due_now()
         if self.is_due:
             with suppress(KnownFaultError):
                 self._demand_service(is_faultless=is_faultless)
@@ -146,6 +147,9 @@ class Service:
         if self.plan.limits_links and self._is_patient:
             for range_id in self._last_ranges():
                 self._read_on_limited_links(range_id)
+
+    def _is_due_now(self) -> bool:
+        return self._is_control_plane_up() and self._are_brokers_enough(self._forfeited, self.dead)
 
     def _are_brokers_enough(self, forfeited: set[SegmentId], down: frozenset[Broker]) -> bool:
         """Whether a majority of a new segment runs, and each forfeited one is gone or healed."""
@@ -218,7 +222,9 @@ class Service:
     def _deliver(self, count: int | None = None) -> None:
         """Let some messages arrive in a random order, or all until none is left."""
         in_flight, dice = self.network.in_flight, self.dice
-        for _ in range(MOST_MESSAGES if count is None else count):
+        for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
+            if number % STORM == 0:
+                self._calm_a_storm()
             if not in_flight:
                 return
             chosen = [*in_flight][int(dice.random() * len(in_flight))]
@@ -227,6 +233,19 @@ class Service:
         if count is None:
             harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
             self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
+
+    def _calm_a_storm(self) -> None:
+        """Lose all but one of equal messages, so that they do not crowd out the one that ends them.
+
+        Where no service is due, nodes may talk for ever, so all their messages are lost.
+        """
+        is_due = self._is_due_now()
+        seen = set()
+        for message_id, message in list(self.network.in_flight.items()):
+            content = (message_id.sender, message_id.to, message)
+            if content in seen or not is_due:
+                self.player.do(Drop(message_id))
+            seen.add(content)
 
     def _deliver_within_capacity(self) -> None:
         """Let each link carry its oldest messages, as many as it can in one tick."""
