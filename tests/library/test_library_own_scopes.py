@@ -77,6 +77,23 @@ def test_what_happens_in_some_runs_is_enough(text):
     assert check(written(text))
 
 
+@pytest.mark.parametrize(
+    ("setting", "same"),
+    [
+        ("patience = 0", "patience = 1"),
+        ("timeout = 0", "timeout = 1"),
+        ("timeout = 1000000", ""),
+        ("most_faults = 2", ""),
+    ],
+)
+def test_a_limit_may_be_met_at_once_or_never(setting, same):
+    text = f'{NETWORK}{PRODUCE}ticks = ["f1 ticks"]\n'
+
+    result = check(written(text + setting))
+
+    assert (result.verdict, result.states) == ("holds", check(written(text + same)).states)
+
+
 IDLE = {
     "`followers`": SCRIPT + 'faults = 1\nscript.unreliable = ["batches", "followers"]',
     "`disk`": '[mine.world]\nbatches = [[1], []]\nfaults = 1\nkinds = ["loss", "disk"]',
@@ -104,8 +121,8 @@ def test_a_fault_that_can_never_happen_is_refused(words, capsys):
     "setting",
     [
         "network.segment_max_bytes = 0",
-        "network.timeout = 0",
-        "network.patience = 0",
+        "network.timeout = 1000000000",
+        "network.patience = 1000000000",
         "network.brokers = 1000000000",
         "world.segments = 1000000000",
         "world.bits = 1000000000",

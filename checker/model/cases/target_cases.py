@@ -35,7 +35,7 @@ NAME = re.compile(r"[A-Za-z0-9_-]{1,64}")
 """The form of the name of a node or a client."""
 MOST_NODES = 64
 MOST_BUSY_ROUNDS = 100
-MOST_TICKS = 999_999
+MOST_TICKS = 1_000_000
 SHOWN = 6
 """How many of the messages in flight an error names."""
 NOT_DUE = "service is not due, so serving and healing are not judged"
@@ -125,8 +125,8 @@ def _flaws_of_settings(layout: Layout) -> Iterator[str]:
     if (settings.segment_max_age_ms or 0) < 0:
         yield "segment_max_age_ms must not be negative"
     for name, ticks in {"patience": settings.patience, "timeout": settings.timeout}.items():
-        if not 1 <= ticks <= MOST_TICKS:
-            yield f"{name} must be from 1 to {MOST_TICKS:,}"
+        if not 0 <= ticks <= MOST_TICKS:
+            yield f"{name} must be from 0 to {MOST_TICKS:,}"
     for broker in sorted({*settings.attributes} - {*layout.brokers}):
         yield f"attributes: {unknown('broker', broker, layout.brokers)}"
 

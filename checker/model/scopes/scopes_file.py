@@ -55,8 +55,8 @@ BOUNDS_OF_A_NETWORK = {
     "frontends": (1, 9),
     "coordinators": (0, 9),
     "vnodes": (1, 2),
-    "patience": (1, 999_999),
-    "timeout": (1, 999_999),
+    "patience": (0, 1_000_000),
+    "timeout": (0, 1_000_000),
     "most_faults": (0, 999),
     "most_segments": (0, 9),
     "most_moves": (0, 9),
@@ -265,8 +265,6 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     own = entries[name]["network"]
     if own.get("faults") and not bounds.most_faults:
         raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
-    if own.get("most_faults") and not bounds.faults:
-        raise error_at(name, "most_faults", "no fault can happen: list some in `faults`")
     for key, reason in _uncut_conflicts(bounds, own):
         raise error_at(name, key, reason)
     return table

@@ -98,11 +98,16 @@ def test_a_case_whose_final_reading_fails_is_undecided(node, command, tmp_path, 
 @both_commands
 @pytest.mark.parametrize(
     "setting",
-    ["patience = 1000000000", "timeout = 0", "segment_max_age_ms = -1", "attributes = {b9 = {}}"],
+    ["patience = 1000000000", "timeout = -1", "segment_max_age_ms = -1", "attributes = {b9 = {}}"],
 )
 def test_an_absurd_setting_is_refused(setting, command, tmp_path, capsys):
     assert run([*command, write_case(tmp_path, setting=setting)]) == Exit.USAGE
     assert f"target.settings.{setting.split()[0]}" in capsys.readouterr().err
+
+
+@both_commands
+def test_a_case_may_have_no_patience(command, tmp_path):
+    assert run([*command, write_case(tmp_path, setting="patience = 0")]) == Exit.OK
 
 
 @pytest.mark.parametrize("command", [["judge"], ["run"], AS_ROLE])
