@@ -29,6 +29,7 @@ MISSED = {
     "produce a b": 'requests = ["p1 asks f1 to produce a b", "p2 asks f1 to produce a"]\n'
     "must_succeed = true",
     "split t/r7": 'requests = ["p1 asks f1 to split t/r7"]',
+    "split t/r8": 'requests = ["p1 asks f1 to split t/r8"]\ngoals.race = ["p1.1 waits"]',
     "to produce a": PRODUCE + 'lost = ["f1 -> b1"]',
     "create t": PRODUCE + 'first = ["p0 asks f1 to create t"]',
     "t/r0/s5 damaged": PRODUCE + 'faults = ["f1 restarts", "b1 finds t/r0/s5 damaged"]',
@@ -55,12 +56,16 @@ def test_a_missed_goal_is_undecided_and_named_in_each_format(words, capsys, monk
     assert [words in goal["name"] for goal in scope["goals"] if not goal["reached"]] == [True]
 
 
-def test_a_goal_can_expect_a_refusal_unless_the_request_must_succeed():
+def test_a_goal_can_expect_a_refusal():
     text = f'{NETWORK}{PRODUCE}first = ["p0 asks f1 to delete t"]\n'
     text += 'goals.refused = ["p1.1 gets NoSuchTopic"]\n'
 
     assert check(written(text))
-    assert check(written(text + "must_succeed = true")).verdict == "undecided"
+    assert check(written(text + "must_succeed = true"))
+
+
+def test_a_goal_can_expect_that_a_request_stays_unanswered():
+    assert check(written(NETWORK + PRODUCE + 'lost = ["f1 -> b1"]\ngoals.stuck = ["p1.1 waits"]'))
 
 
 @pytest.mark.slow

@@ -9,8 +9,14 @@ from functools import partial
 from malachi_model.checker.model.network.actions import Ask, Deliver, Drop, MessageId
 from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.network.ghosts import CALLS, Calls
+from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.scope_lines import Reader, first_line, layout_of
+from malachi_model.checker.model.network.scope_lines import (
+    Reader,
+    first_line,
+    layout_of,
+    play_first,
+)
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.search.model import Goal
 from malachi_model.reference.target.values import RequestId
@@ -26,7 +32,7 @@ def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
         for pattern in dict.fromkeys([*late, *lost]):
             if not any(pattern.matches(each.sender, each.to, each.kind) for each in sent):
                 yield Goal(f"line {number} of `first` sends {pattern}", (CALLS,), _never)
-        if isinstance(action, Ask) and not _is_in_a_goal(action.request, bounds):
+        if isinstance(action, Ask) and not _verbs_in_goals(action.request, bounds):
             result = first.truth.calls[action.request].result
             is_refused = isinstance(result, Refusal) and result.is_definite
             if is_refused or (result is None and bounds.must_succeed):
@@ -36,7 +42,10 @@ def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
 def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]:
     """Yield the goal that a request succeeds, for each of which no goal expects something else."""
     for line, ask in zip(bounds.requests, requests, strict=True):
-        if bounds.must_succeed or not _is_in_a_goal(ask.request, bounds):
+        verbs = _verbs_in_goals(ask.request, bounds)
+        # Every request waits for a while, so such a goal does not expect a refusal.
+        may_wait = verbs == {"waits"} and not _is_refused_in_order(ask, bounds, requests)
+        if "gets" not in verbs and not may_wait:
             yield _success_of(ask.request, line)
 
 
@@ -58,13 +67,23 @@ def _sent_after_each_line(first: Player) -> list[list[MessageId]]:
     return sent
 
 
-def _is_in_a_goal(request: RequestId, bounds: Bounds) -> bool:
-    conditions = (line for lines in bounds.goals.values() for line in lines)
-    return any(request_name(request) in line.split() for line in conditions)
+def _verbs_in_goals(request: RequestId, bounds: Bounds) -> set[str]:
+    """Return what the goals say of a request: that it `gets` a result, or that it `waits`."""
+    conditions = (line.split() for lines in bounds.goals.values() for line in lines)
+    return {verb for subject, verb, *_ in conditions if subject == request_name(request)}
+
+
+def _is_refused_in_order(ask: Ask, bounds: Bounds, requests: Sequence[Ask]) -> bool:
+    """Whether the reference refuses a request if the requests up to it are made one by one."""
+    losses = "".join(f"; lost: {pattern}" for pattern in bounds.lost)
+    lines = [line + losses for line in bounds.requests[: requests.index(ask) + 1]]
+    player = play_first([*bounds.first, *lines], Reader(layout_of(bounds)), Roles())
+    call = player.truth.calls.get(ask.request)
+    return call is not None and isinstance(call.result, Refusal)
 
 
 def _success_of(request: RequestId, line: str) -> Goal:
-    name = f"{request_name(request)} succeeds ({line})"
+    name = f"{request_name(request)} succeeds ({line}), as no goal says what else it gets"
     return Goal(name, (CALLS,), partial(_has_succeeded, request))
 
 
