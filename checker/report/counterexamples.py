@@ -17,7 +17,7 @@ from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
-from malachi_model.checker.support.output import complain, save_files
+from malachi_model.checker.support.output import complain, replace_file
 from malachi_model.checker.support.wording import step_lines
 from malachi_model.spec.clauses import clauses
 
@@ -123,46 +123,36 @@ class SavedTrace:
     trace: Trace
 
 
-def save_trace(folder: Path, kept: SavedTrace) -> str:
-    """Write a counterexample in each file format that applies to it; return the files' stem."""
+def save_trace(folder: Path, kept: SavedTrace) -> None:
+    """Write a counterexample to a folder in each file format that applies to it."""
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(kept.name.split(" ", 1)[0])
     case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
+    replace_file(folder / f"{stem}.toml", case_to_toml(case))
     exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
-    has_defect = kept.world.defect is not None
-    return save_exported(folder, stem, exported, case_to_toml(case), has_defect=has_defect)
+    save_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
 
 
-def save_exported(
-    folder: Path,
-    stem: str,
-    exported: "ExportedRun",
-    scope_case: str | None = None,
-    *,
-    has_defect: bool,
-) -> str:
-    """Write a run's states, and if possible its case and its calls; return the files' stem.
+def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
+    """Write a counterexample's states, and if possible its case and its calls, to files.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without
     any seeded defect, so they show the replies of a correct frontend.
     """
-    texts = {
-        ".toml": scope_case,
-        ".itf.json": exported.states,
-        ".calls.toml": exported.case,
-        ".jsonl": exported.calls,
-    }
-    stem = save_files(folder, stem, {it: text for it, text in texts.items() if text is not None})
+    replace_file(folder / f"{stem}.itf.json", exported.states)
+    if exported.case is not None:
+        replace_file(folder / f"{stem}.calls.toml", exported.case)
     if exported.calls is None:
         complain(f"{stem} is not written as calls: {exported.why_not}")
-    elif exported.departs_at is not None and not has_defect:
+        return
+    replace_file(folder / f"{stem}.jsonl", exported.calls)
+    if exported.departs_at is not None and not has_defect:
         complain(
             f"{stem}.jsonl: from step {exported.departs_at} on, no calls reach the same states"
         )
-    return stem
 
 
 def safe_file_stem(name: str) -> str:

@@ -43,7 +43,8 @@ def save_run(folder: Path, run: Run, name: str, about: str, defect: str | None =
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.case_types import Heading  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.target_cases import case_of_run  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.support.output import save_case_file  # noqa: PLC0415 - the site has no click
+    from malachi_model.checker.support.output import replace_file  # noqa: PLC0415 - the site has no click
 
-    case = case_of_run(run, Heading(name, about), defect)
-    return save_case_file(folder, name, case_to_toml(case))
+    path = folder / f"{name}.toml"
+    replace_file(path, case_to_toml(case_of_run(run, Heading(name, about), defect)))
+    return path

@@ -154,25 +154,35 @@ def write_file(path: Path, text: str, *, parents: bool = False) -> None:
         raise CommandError(f"{path} cannot be written: {error.strerror or error}") from None
 
 
-def save_files(folder: Path, stem: str, texts: Mapping[str, str]) -> str:
-    """Write the files of one run, each text under its suffix, and return the stem that they got.
+def replace_file(path: Path, text: str) -> None:
+    """Write a file of `--out`, and keep one with other content as a numbered backup.
 
-    People edit saved cases, so a file with other content is kept, and the stem gets a number.
+    Scripts look for the newest run under its fixed name, and people edit saved runs.
     """
-    for number in count(1):
-        free = stem if number == 1 else f"{stem}-{number}"
-        if not any(_differs(folder / f"{free}{suffix}", text) for suffix, text in texts.items()):
-            break
-    for suffix, text in texts.items():
-        write_file(folder / f"{free}{suffix}", text, parents=True)
-    if free != stem:
-        complain(f"{folder} has another {stem}, which is kept: this run is saved as {free}")
-    return free
+    if _differs(path, text):
+        names = (Path(f"{path}.~{number}~") for number in count(1))
+        backup = next(name for name in names if not os.path.lexists(name))
+        try:
+            path.rename(backup)
+        except OSError as error:
+            raise CommandError(f"{path} cannot be written: {error.strerror}") from None
+        complain(f"the earlier {path} is kept as {backup.name}")
+    write_file(path, text, parents=True)
 
 
 def save_case_file(folder: Path, stem: str, text: str) -> Path:
-    """Write a case as `save_files` does, and return its file."""
-    return folder / f"{save_files(folder, stem, {'.toml': text})}.toml"
+    """Add a case to the folder of `--save`, and return its file.
+
+    The folder may be a suite that is played again, so another case of that name stays in place.
+    """
+    for number in count(1):
+        path = folder / (f"{stem}.toml" if number == 1 else f"{stem}-{number}.toml")
+        if not _differs(path, text):
+            break
+    write_file(path, text, parents=True)
+    if path.stem != stem:
+        complain(f"{folder} has another {stem}, which is kept: this run is saved as {path.stem}")
+    return path
 
 
 def _differs(path: Path, text: str) -> bool:

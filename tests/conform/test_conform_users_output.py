@@ -132,10 +132,8 @@ def test_no_text_keeps_a_command_and_json_keeps_its_meaning(monkeypatch):
     [
         [*STORE, "--save", "cases", "--", *SILENT_STORE],
         [*RUN, *ONE_ROLL, "--save", "cases", "--", *WRONG_FRONTEND],
-        ["defects", "D03", "--out", "cases"],
-        ["defects", "T09", "--out", "cases"],
     ],
-    ids=["role", "adapter", "scope", "target"],
+    ids=["role", "adapter"],
 )
 def test_an_edited_case_is_kept_and_the_same_run_is_saved_once(command, tmp_path, capsys):
     run(command)
@@ -151,6 +149,23 @@ def test_an_edited_case_is_kept_and_the_same_run_is_saved_once(command, tmp_path
     assert case.with_stem(f"{case.stem}-2").read_text() == saved
     assert len(list(case.parent.iterdir())) == 2 * len(first)
     assert f"saved as {case.stem}-2" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("defect", ["D03", "T09"])
+def test_the_newest_run_has_the_usual_name_and_each_edit_a_backup(defect, tmp_path, capsys):
+    command, case = ["defects", defect, "--out", "."], tmp_path / f"{defect}.toml"
+    run(command)
+    saved = case.read_text()
+
+    for text in ("one edit", saved, "another"):
+        case.write_text(text)
+        assert run(command) == Exit.OK
+        assert case.read_text() == saved
+
+    assert [each.read_text() for each in sorted(tmp_path.glob("*~"))] == ["one edit", "another"]
+    assert f"kept as {defect}.toml.~2~" in capsys.readouterr().err
+    assert run(["run", "."]) == Exit.OK
 
 
 @pytest.mark.slow

@@ -44,7 +44,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support import edits
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.output import progress_line, write_file
+from malachi_model.checker.support.output import progress_line, replace_file
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.wording import counted
 
@@ -236,11 +236,11 @@ class ClusterSampled(Sampled):
 
         scope, stem = failure.scope, folder / f"seed-{self.tally.failing}"
         named = stem.name, scope.sentence, Setup(scope.name)
-        stem = folder / save_trace(folder, SavedTrace(*named, scope.build(), scope, failure.trace))
-        self._save_script(Path(f"{stem}.scope.txt"), scope)
+        save_trace(folder, SavedTrace(*named, scope.build(), scope, failure.trace))
+        self._save_script(folder, scope)
         return f"Saved as a case in {stem}.toml, and as a scope in {stem}.scope.txt"
 
-    def _save_script(self, path: Path, failure: Scope) -> None:
+    def _save_script(self, folder: Path, failure: Scope) -> None:
         """Write the failing run as entries that can be appended to `scopes.toml`."""
         world, name = settings_named(failure.name), f"client-seed-{self.tally.failing}"
         assert world is not None, "a scope has a world"
@@ -255,7 +255,7 @@ class ClusterSampled(Sampled):
             f'sentence = "{failure.sentence}"',
             'level = "quick"',
         ]
-        write_file(path, "\n".join(lines) + "\n", parents=True)
+        replace_file(folder / f"seed-{self.tally.failing}.scope.txt", "\n".join(lines) + "\n")
 
     def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
         """Yield the failing run as `check` shows it."""

@@ -577,8 +577,8 @@ def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -
         if (shown := case_of_mismatch(run, member)) is None:
             return {"case": None}
         case = shown
-    stem = f"{name}-{run.schedule.seed}"
-    path = output.save_case_file(asked.out, stem, case_files.case_to_toml(case))
+    path = asked.out / f"{name}-{run.schedule.seed}.toml"
+    output.replace_file(path, case_files.case_to_toml(case))
     return content | {"case": str(path)}
 
 
