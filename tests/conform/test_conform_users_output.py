@@ -72,6 +72,15 @@ def test_a_role_gets_to_its_end_even_if_it_logs_much_there(passes, shell, tmp_pa
     assert (tmp_path / "ended").read_text() == (tmp_path / "started").read_text()
 
 
+@pytest.mark.parametrize("answer", ["echo nonsense", ":"], ids=["malformed", "silent"])
+def test_a_role_without_a_valid_answer_gets_to_its_end(answer, shell, capsys, monkeypatch):
+    monkeypatch.setattr(programs, "FAILED_EXIT_SECONDS", 30)
+    program = shell(f"read -r _; {answer}; cat; echo last words >&2")
+
+    assert run([*STORE, "--start-ms", "200", *program]) == Exit.BROKEN
+    assert "last words" in capsys.readouterr().err
+
+
 def test_a_role_that_does_not_end_is_killed(shell, tmp_path, monkeypatch):
     monkeypatch.setattr(programs, "EXIT_SECONDS", 0.05)
 

@@ -21,6 +21,8 @@ from malachi_model.spec.maps import Map
 
 EXIT_SECONDS = 5
 """How long the processes get to end after the test, and to write their coverage or profiles."""
+FAILED_EXIT_SECONDS = 1
+"""The same for a process that hangs or writes a malformed line. Shrinking may meet many."""
 
 
 class Process(Protocol):
@@ -112,6 +114,9 @@ class Programs:
         return tuple(dict.fromkeys(sends))
 
     def _failure(self, name: Address, event: Event | Init, outcome: str, said: str) -> ProgramError:
+        process = self._processes[name]
+        process.end_input()
+        process.wait_for_exit(time.monotonic() + FAILED_EXIT_SECONDS)
         self._kill(name)
         text = f"at {event_text(event)}, the {self.role} {name} {said}"
         return ProgramError(outcome, text, self._log_of(name))

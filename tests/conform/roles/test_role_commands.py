@@ -101,7 +101,9 @@ def test_a_failure_of_a_process_is_saved_and_played_again(tmp_path, capsys):
     assert run([*again[: again.index("--")], "--reference"]) == Exit.OK
 
 
-ANSWER = "print(json.dumps({'src': 'b1', 'dest': 'harness', 'body': %s}), flush=True); input()"
+ANSWER = (
+    "print(json.dumps({'src': 'b1', 'dest': 'harness', 'body': %s}), flush=True); sys.stdin.read()"
+)
 
 
 @pytest.mark.slow
@@ -110,7 +112,7 @@ ANSWER = "print(json.dumps({'src': 'b1', 'dest': 'harness', 'body': %s}), flush=
     [
         ("time.sleep(60)", "error/timeout"),
         ("sys.exit(3)", "ended with exit code 3"),
-        ("print('hello', flush=True); input()", "write logs to standard error"),
+        ("print('hello', flush=True); sys.stdin.read()", "write logs to standard error"),
         (ANSWER % {"type": "Done", "in_reply_to": 9, "sends": []}, "in_reply_to of body must be 1"),
         (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [5]}, "sends[0]"),
     ],
