@@ -1,58 +1,65 @@
-"""How much faster is the search of the target protocol than the open search?
+"""How long do the searches of the target take, beside the plain ones that they replace?
 
-It searches the largest default scope of the target and `open-split-repaired`, each once, on one
-core and with empty tables. Seconds are processor seconds, and include building the model. The
-machine code is loaded before. With `--all`, it also searches the target's other default scopes.
+    python -m bench.target_speed [--ladder | --deep] [--states 30000000]
+
+Without an option, it searches the default scopes, and the 13 that were the default in 0434f99f.
+`--ladder` gives three uncut scopes to the covering search, and to the plain one up to `--states`.
+`--deep` searches the three largest. All runs on one core. Seconds are processor seconds, and
+include building the model; the machine code is loaded before.
 """
 
 import argparse
 import resource
 import time
+from dataclasses import replace
 
-from malachi_model.checker.commands.core.check_run import job_of, recorded_states
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
+from malachi_model.checker.search.explore import Options, search
 
-OPEN = "open-split-repaired"
 WARM_UP = "fencecore-2-2-1"
+LADDER = ("target-uncut-roll", "target-uncut-writers", "target-uncut-failover")
+DEEP = ("target-uncut-refresh", "target-uncut-two", "target-uncut-split")
 
 
-def named(name: str) -> Scope:
-    """Return a listed scope."""
-    scope = scope_named(name)
+def measure(name: str, plain_states: int | None = None) -> float:
+    """Search a scope, print a line, and return the seconds. With a limit, it is not reduced."""
+    scope, start = scope_named(name), time.process_time()
     assert scope is not None, f"{name} is listed"
-    return scope
-
-
-def measure(scope: Scope) -> tuple[int, float]:
-    """Search a scope as `check` does, print a line, and return its states and seconds."""
-    job, start = job_of(scope), time.process_time()
-    report = job.search(job.build())
+    model = replace(scope.build(), reduced_search=None) if plain_states else scope.build()
+    report = search(model, max_states=plain_states, options=Options("compiled", workers=1))
     seconds = time.process_time() - start
-    if report.verdict != "holds":
-        raise SystemExit(f"{scope.name} is {report.verdict}: {scope.command}")
-    speed = report.states / seconds
-    print(f"{scope.name:<22} {report.states:>10,} states {seconds:6.2f} s {speed:>10,.0f}/s")
-    return report.states, seconds
+    if report.verdict != "holds" and report.stopped_by != "max_states":
+        raise SystemExit(f"{name} is {report.verdict}: {scope.command}")
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
+    size = f"{report.states:>11,} states {seconds:6.1f} s, {peak:,} MB so far"
+    print(f"{name:<32} {report.verdict:<10} {size}, {report.engine}", flush=True)
+    return seconds
 
 
 def main() -> None:
-    """Measure, and print the ratio."""
+    """Measure, and print the ratios."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--all", action="store_true", help="search every default scope")
-    is_all = parser.parse_args().all
-    default = [each for each in TARGET_SCOPES if each.level is Level.QUICK]
-    default.sort(key=recorded_states, reverse=True)
-    warm_up = job_of(named(WARM_UP))
-    warm_up.search(warm_up.build())
-
-    measured = [measure(each) for each in (default if is_all else default[:1])]
-    states, seconds = map(sum, zip(*measured, strict=True))
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
-    print(f"the target: {states:,} states in {seconds:.1f} s, with at most {peak:,} MB")
-    open_states, open_seconds = measure(named(OPEN))
-    ratio = measured[0][0] / measured[0][1] / (open_states / open_seconds)
-    print(f"{default[0].name} makes {ratio:,.0f} times as many states a second as {OPEN}")
+    parser.add_argument("--ladder", action="store_true")
+    parser.add_argument("--deep", action="store_true")
+    parser.add_argument("--states", type=int, default=30_000_000)
+    asked = parser.parse_args()
+    measure(WARM_UP)
+    if asked.deep:
+        for name in DEEP:
+            measure(name)
+    elif asked.ladder:
+        for name in LADDER:
+            share = measure(name) / measure(name, asked.states)
+            print(f"  the covering search takes {share:.1%} of that time")
+    else:
+        plain = [it for it in TARGET_SCOPES if not (it.is_uncut or it.name.endswith("-deep"))]
+        before = sum(measure(each.name) for each in plain)
+        now = sum(measure(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK)
+        print(
+            f"the default scopes take {now:.1f} s, and the {len(plain)} plain ones {before:.1f} s"
+        )
+        print(f"that is {now / before:.2f} times as long")
 
 
 if __name__ == "__main__":

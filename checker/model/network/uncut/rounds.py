@@ -10,6 +10,7 @@ replies about a segment in any order. That no other run sends more is an assumpt
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cache
 from itertools import product
+from math import prod
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from malachi_model.checker.model.network.actions import Ask, Fire, Restart
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 MOST_STATES = 3_000
 """How many states the replies to one round may lead to."""
-MOST_STEPS = 1_000_000
+MOST_TICKS = 500_000
 LONGEST_WALK = 16
 """The most ticks of a random walk."""
 NEW_RANGES = {SplitRange: 2, MergeRanges: 1, CreateTopic: 1}
@@ -128,7 +129,7 @@ class FreeCoordinator:
         self.system, self.name, self.rounds, self.watch = system, name, rounds, watch
         self.ticks = system.scope.free_ticks(name)
         self.crashed = crashed(system.scope.nodes[name])
-        self.calls = 0
+        self.calls = self.ticked = 0
         self.arrivals: dict[Arrival, Bits] = {}
         """Each message that was ever sent to it, with its events."""
         segments = _possible_segments(system.scope) if rounds.is_by_segment else []
@@ -243,6 +244,10 @@ class Share:
             values = self.system.signals.values
             raise EndlessError(self.whole.name, [values[it].arrival for it in members(inbox)])
         slots, replies = self._sorted(inbox)
+        whole = self.whole
+        due = prod(len(slot) + 1 for slot in slots) * len(whole.ticks) * whole.rounds.repeats
+        if max(due, whole.ticked) > MOST_TICKS:
+            raise UndecidedError(f"too many different rounds of {whole.name}")
         sends, states = self._all_rounds((), slots)
         for state in members(states):
             sends |= self._all_replies(state, replies)
@@ -298,8 +303,6 @@ class Share:
     def _rounds(self, reports: Reports) -> Iterator[tuple[Way, Bits, int]]:
         """Yield each way to play rounds on these reports, what it sends, and its last state."""
         self.whole.watch()
-        if self.whole.calls > MOST_STEPS:
-            raise UndecidedError(f"too many different rounds of {self.whole.name}")
         for tick in self.whole.ticks:
             node, sends = self._informed(reports)
             way: Way = (*reports, tick)
@@ -308,6 +311,7 @@ class Share:
                 for event in way[-1:] if count == 1 else way:
                     node, sent = self._step(node, event)
                     sends |= sent
+                self.whole.ticked += 1
                 yield way * count, sends, self._number(node)
                 if node in seen:
                     break

@@ -6,6 +6,7 @@ goal need a run of the plain model.
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import astuple, fields, is_dataclass
 from itertools import islice
 from random import Random
@@ -46,6 +47,8 @@ _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 ENGINE = "covering"
 WALKS = 60
 """How many random walks of each free coordinator test its rounds."""
+EARLY_AUDIT = 1_000
+"""After so many states they also do so, so that a long search begins again early if it must."""
 MOST_TRIES = 8
 """How many wide states are followed up for a breach, or for one goal."""
 MOST_STATES_ALONG = 2_000
@@ -126,18 +129,21 @@ class Attempt:
         for state in self.search:
             self._watch()
             visited.append(state)
+            if len(visited) == EARLY_AUDIT:
+                with suppress(UndecidedError):  # the search may still find a breach
+                    self._audit_rounds(visited)
             if self.judge.breach_in(state) is not None:
                 if (trace := self._counterexample(state)) is not None:
                     return trace
                 if len(self._tried[None]) == MOST_TRIES:
                     break
-                continue
-            for goal, finder in list(self.unreached.items()):
-                if finder(state) is not None and self._is_reached(goal, state):
-                    del self.unreached[goal]
+            else:
+                self._look_for_goals(state)
         if None in self._tried:
             self._retry_more_exactly()
         self._audit_rounds(visited)
+        for name in self.system.free:
+            self.notes.append(f"{name} sends no more than in rounds, on a sample of {WALKS} walks")
         if any(goal in self._tried for goal in self.unreached):
             self._retry_more_exactly()
         if self.method.is_slim:
@@ -158,6 +164,11 @@ class Attempt:
         found = ((each, spot) for each in states if (spot := find(each)) is not None)
         for each, spot in islice(found, MOST_TRIES):
             yield self.replayer.play(witness(self.exact, each, *spot))
+
+    def _look_for_goals(self, state: State) -> None:
+        for goal, finder in list(self.unreached.items()):
+            if finder(state) is not None and self._is_reached(goal, state):
+                del self.unreached[goal]
 
     def _is_reached(self, goal: Goal, state: State) -> bool:
         replays = self._runs_to(goal, self.unreached[goal], state)
@@ -190,12 +201,11 @@ class Attempt:
     def _audit_rounds(self, visited: Sequence[State]) -> None:
         """Raise unless random walks of the free coordinators send only what the search has sent."""
         random, missed = Random(0), list[Walk]()  # noqa: S311 - a sample
-        for name, coordinator in self.system.free.items():
+        for coordinator in self.system.free.values():
             for state in random.choices(visited, k=WALKS):
                 walk = coordinator.random_walk(state.sent, random)
                 if not walk.is_within(state.sent, self.system):
                     missed.append(walk)
-            self.notes.append(f"{name} sends no more than in rounds, on a sample of {WALKS} walks")
         if not missed:
             return
         for rounds in EFFORTS[EFFORTS.index(self.method.rounds) + 1 :]:
