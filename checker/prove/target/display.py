@@ -18,7 +18,7 @@ from malachi_model.checker.prove.target.names import NAME, AnyString, string_of
 from malachi_model.checker.prove.target.records import Run
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import field_types
-from malachi_model.checker.support.formulas import smtlib
+from malachi_model.checker.support.formulas import equal, negation, smtlib
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.values import Disk, RequestId, Segment, Span
 from malachi_model.spec.maps import Map
@@ -207,6 +207,8 @@ def counterexample_json(
             return shown
         tried.update(terms)
         groups = [[f"(<= 0 {term} {SMALL})" for term in terms]]
+        if not granted:
+            groups.append(_plain_histories(scene))
         with suppress(UndecidedError):
             while groups:
                 wishes = groups.pop()
@@ -214,6 +216,15 @@ def counterexample_json(
                     value_of, granted = found, [*granted, *wishes]
                 elif len(wishes) > 1:
                     groups += [wishes[1::2], wishes[::2]]
+
+
+def _plain_histories(scene: Scene) -> list[str]:
+    """Return the wishes that as little as possible has happened to each segment."""
+    return [
+        smtlib(wish)
+        for it in map(scene.before.segment, scene.segment_ids)
+        for wish in (equal(it.moves, 0), negation(it.is_expired), negation(it.is_sealed))
+    ]
 
 
 def _described(name: str, scene: Scene, broken: Condition, printer: _Printer) -> dict[str, object]:

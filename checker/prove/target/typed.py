@@ -9,10 +9,10 @@ from enum import Enum
 from functools import cache, partial
 from types import FunctionType, NoneType, UnionType
 from typing import (
-    TYPE_CHECKING,
     Any,
     Literal,
     NewType,
+    Protocol,
     TypeVar,
     Union,
     cast,
@@ -29,9 +29,6 @@ from malachi_model.reference.target.values import Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
 
-if TYPE_CHECKING:
-    from malachi_model.checker.prove.target.scene import Scene
-
 Value = TypeVar("Value")
 Maker = TypeVar("Maker", bound=Callable[..., object])
 Hint = Any
@@ -44,6 +41,19 @@ _NARROWED = {
     for kind in kinds
     for name, hint in kinds[kind].items()
 }
+
+
+class Chooser(Protocol):
+    """What this module needs of a `Scene`."""
+
+    def integer(self, name: str) -> int:
+        """Return any integer."""
+
+    def pick(self, name: str, *options: Value) -> Value:
+        """Return any one of the options."""
+
+    def may(self, name: str) -> bool:
+        """Return either answer."""
 
 
 class UncoveredError(Exception):
@@ -60,7 +70,7 @@ def makes(hint: Hint) -> Callable[[Maker], Maker]:
     return register
 
 
-def any_of_type(scene: "Scene", hint: Hint, name: str) -> Any:  # noqa: ANN401, PLR0911 - one case for each kind of type
+def any_of_type(scene: Chooser, hint: Hint, name: str) -> Any:  # noqa: ANN401, PLR0911 - one case for each kind of type
     """Return any value of a type. The names of its unknowns begin with `name`."""
     if hint is int:
         return scene.integer(name)
@@ -79,7 +89,7 @@ def any_of_type(scene: "Scene", hint: Hint, name: str) -> Any:  # noqa: ANN401, 
     return _any_collection(scene, hint, name)
 
 
-def _any_collection(scene: "Scene", hint: Hint, name: str) -> object:
+def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
     kind, parts = origin_of(hint), get_args(hint)
     if kind is Map:
         if not scene.may(f"{name} has an entry"):
@@ -97,7 +107,7 @@ def _any_collection(scene: "Scene", hint: Hint, name: str) -> object:
 
 
 def build(
-    scene: "Scene",
+    scene: Chooser,
     kind: type[Value],
     name: str,
     renamed: Mapping[str, str] | None = None,
@@ -112,7 +122,7 @@ def build(
     values = dict(narrowed)
     for field, hint in _free_fields(cast("type", kind), tuple(narrowed)):
         its_name = (renamed or {}).get(field, f"{name}.{field}")
-        is_plain = hint is int
+        is_plain = hint is int and kind is not Settings  # a report shows only settings that matter
         values[field] = (
             scene.integer(its_name) if is_plain else partial(any_of_type, scene, hint, its_name)
         )
