@@ -95,7 +95,7 @@ class Episodes:
             self._ask_and_overtake(kind)
         if self.layout.settings.replicas > 2 and dice.chance(0.15 + 0.15 * self._spares()):  # noqa: PLR2004 - one may go
             self._lose_brokers_in_turn()
-        self._play_episodes(max(100, dice.randint(250, 750) - len(self.script)))
+        self._play_episodes(max(100, dice.randint(250, 720) - len(self.script)))
         self._end_faults()
 
     def go_on(self, actions: Iterable[Action]) -> None:
@@ -131,6 +131,11 @@ class Episodes:
         self.traffic.repeat_each_kind()
         if dice.chance(0.5):
             self._roll()  # some promises are judged at a seal
+        # A fault late in the run finds the most records, and leaves its healing to be judged.
+        for _ in range(dice.randint(0, 3)):
+            draw_loss = self.victims.damage if dice.chance(0.85) else self.victims.lost_disk
+            if (fault := draw_loss(self.victims.broker())) is not None:
+                self.traffic.do(fault)
         loss = dice.choice((0.5, 1))
         for message_id in self.traffic.held:
             if dice.chance(loss):
