@@ -191,10 +191,10 @@ class _Prober(ast.NodeTransformer):
         probe = ast.copy_location(ast.Expr(self._call("add", place, what)), place)
         return [probe, *map(self.visit, block)]
 
-    def _call(self, method: str, place: Any, *whats: str) -> ast.Call:  # noqa: ANN401 - any node with a line
+    def _call(self, method: str, place: Any, *outcomes: str) -> ast.Call:  # noqa: ANN401 - any node with a line
         """List new branches, and return the call of the notebook that gets their names."""
         names: list[ast.expr] = []
-        for what in whats:
+        for what in outcomes:
             name = f"{self._function}: {what}"
             self._counts[name] += 1
             if self._counts[name] > 1:

@@ -206,7 +206,7 @@ def _metadata(scene: Scene, name: str, called: TopicName, shape: Shape) -> Metad
         )
         for place, block in enumerate(shape.blocks)
     }
-    ranges = Map(blocks)
+    ranges = Map(blocks.items())
     listed = build(
         scene,
         vocabulary.Topic,
