@@ -74,6 +74,10 @@ class RuleCopy:
 
         return missing
 
+    def own_class(self, shared: type) -> type:
+        """Return a shared class as this version declares it, once its module is loaded."""
+        return self._own_classes.get(shared, shared)
+
     def _module(self, name: str) -> ModuleType:
         if name not in self._modules:
             module = ModuleType(name)

@@ -9,13 +9,14 @@ import pickle
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import fields, replace
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 from malachi_model.checker.model.network import nodes
 from malachi_model.checker.model.network.actions import (
     Action,
     DamageCopy,
     Deliver,
+    Drop,
     Fire,
     LoseDisk,
     Restart,
@@ -48,11 +49,11 @@ from malachi_model.reference.target.values import Address, Settings
 from malachi_model.spec.vocabulary import SegmentId
 
 OTHER_EVENTS = 40
-"""How many events that a run did not have are tried in its states."""
+"""How many events that a run did not have are tried in its states; more if no step differs."""
 AFTER_A_FAULT = 0.3
 """The share of them that come after a further fault of the node."""
 GUARANTEES_EVERY = 16
-"""One run in so many has its messages judged too, which triples its time."""
+"""Of the runs that differ, one in so many has its messages judged, which triples its time."""
 FIRST_STATES = (vnode.first_state, store.blank)
 """The rules that the network calls outside any step."""
 
@@ -80,6 +81,11 @@ class TargetWatcher:
         self._edit, self._roles = edit, roles
         self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
         self._affected = _affected_roles(edit)
+        self._durability = {
+            kind: sorted({*kind.DURABLE} ^ {*vars(edit.recorded.own_class(kind))["DURABLE"]})
+            for kind in get_args(Node)
+        }
+        """For each role, the fields that a crash keeps in only one of the two versions."""
 
     @staticmethod
     def is_concerned(edit: RuleEdit) -> bool:
@@ -136,13 +142,14 @@ class TargetWatcher:
         actions = [
             each.action for each in played[: max((it.at for it in places.values()), default=0)]
         ]
+        is_judged = difference is not None and seed % GUARANTEES_EVERY == 0
         return Observation(
             is_broken=False,
             taken=taken,
             places=list(places.values()),
             difference=difference,
             history=pickle.dumps((layout, actions)),  # as objects, they take ten times the memory
-            false_guarantee=None if seed % GUARANTEES_EVERY else _false_guarantee(run),
+            false_guarantee=_false_guarantee(run) if is_judged else None,
         )
 
     def _compare(self, node: Node, event: Event) -> Compared | None:
@@ -185,6 +192,8 @@ class TargetWatcher:
             if index >= start and index in compared:
                 yield compared[index].place(event, surroundings.of(each.node, event), index + 1)
             surroundings.note(each)
+            if index >= start:
+                yield from self._crashes_after(each, index + 1)
             for earlier in others.get(index, ()):
                 action, other = _once_more(earlier, event, dice)
                 node, faults = each.step.after, tuple[Action, ...]()
@@ -193,6 +202,18 @@ class TargetWatcher:
                 if found := self._compare(node, other):
                     context = surroundings.of(each.node, other), *map(type, faults)
                     yield found.place(other, context, index + 1, (*faults, action))
+
+    def _crashes_after(self, played: Played, at: int) -> Iterator[Place]:
+        """Yield crashes after a step that writes a field whose durability is edited."""
+        step, node = played.step, str(played.node)
+        assert step is not None
+        for name in self._durability[type(step.after)]:
+            if getattr(step.before, name, None) != getattr(step.after, name, None):
+                unsent = tuple(Drop(envelope.id) for envelope in played.sent)
+                for lost in ((), unsent):
+                    yield Place(
+                        name, (_cause_of(step.event), bool(lost)), at, (*lost, Restart(node))
+                    )
 
     def _after_a_fault(
         self, name: Address, node: Node, coming: Event, dice: Random
@@ -247,7 +268,7 @@ class _Surroundings:
 def _other_events(
     played: Sequence[Played], compared: dict[int, Compared], start: int, dice: Random
 ) -> dict[int, list[Played]]:
-    """Draw steps in which edited code has run, each for a later step that changes the same node."""
+    """Draw steps in which edited code has run, each for another step that changes its node."""
     by_cause: dict[str, list[int]] = {}
     changes: dict[Address | None, list[int]] = {}
     for index, each in enumerate(played):
@@ -258,13 +279,19 @@ def _other_events(
         if index >= start and each.step.after is not each.before:
             changes.setdefault(each.node, []).append(index)
     found: dict[int, list[Played]] = {}
-    if by_cause:
-        for steps in dice.choices([*by_cause.values()], k=OTHER_EVENTS):
-            first = dice.choice(steps)
-            if later := [it for it in changes.get(played[first].node, ()) if it >= first]:
-                # What a message is about mostly ends soon, so the near states get more tries.
-                index = later[int(dice.random() ** 2 * len(later))]
-                found.setdefault(index, []).append(played[first])
+    if not by_cause:
+        return found
+    sent_at = {envelope.id: index for index, each in enumerate(played) for envelope in each.sent}
+    is_rare = not any(each.differs for each in compared.values())
+    for steps in dice.choices([*by_cause.values()], k=OTHER_EVENTS * (3 if is_rare else 1)):
+        first = dice.choice(steps)
+        chosen = played[first]
+        if isinstance(chosen.action, Deliver):
+            first = sent_at[chosen.action.id]  # it may also arrive earlier than it did
+        if later := [it for it in changes.get(chosen.node, ()) if it >= first]:
+            # What a message is about mostly ends soon, so the near states get more tries.
+            index = later[int(dice.random() ** 2 * len(later))]
+            found.setdefault(index, []).append(chosen)
     return found
 
 
