@@ -33,7 +33,7 @@ import sys
 from malachi_model.checker.commands.core import check_run, protocols
 from malachi_model.checker.commands.main import run
 check_run.SCOPES = [check_run.scope_named("{SCOPE}")]
-protocols.TARGET_RUNS[protocols.Level.QUICK] = 8
+protocols.TARGET_RUNS[protocols.Level.QUICK] = 15
 sys.exit(run(sys.argv[1:]))
 """
 
@@ -44,7 +44,7 @@ def record_fences(monkeypatch, tmp_path):
     monkeypatch.setattr(check_run, "SCOPES", [scope_named(SCOPE)])
     monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
-    monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 2)
+    monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
     monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.zip")
 
     def record(text):

@@ -1,6 +1,5 @@
 """What `check` does after an edit of the rules: further runs near the edit, and their outcome."""
 
-import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -34,8 +33,6 @@ SENTENCES: dict[Outcome, str] = {
     "same": "All edited code ran, and no result ever differed from that of the recorded rules.",
     "unfinished": "The check of the edit did not finish.",
 }
-BUDGET = 1.5
-"""The runs near an edit, as a multiple of a protocol's fixed runs. Protocols share this budget."""
 MOST = 8
 """The most lines that the text lists as not exercised."""
 
@@ -47,6 +44,7 @@ class EditRuns:
     protocol: Protocol
     near: NearEdit
     budget: int
+    """As many as the protocol has fixed runs."""
 
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""
@@ -67,14 +65,14 @@ class EditCheck:
         """`options` are those of the command that choose its runs, each after a space."""
         self.edit, self.options = edit, options
         watchers = [(each, each.protocol.watcher(edit)) for each in campaigns]
-        concerned = [(campaign, watcher) for campaign, watcher in watchers if watcher is not None]
         self.runs = [
             EditRuns(
                 campaign.protocol,
                 NearEdit(watcher, campaign.seeds.stop),
-                math.ceil(BUDGET * (campaign.seeds.stop - campaign.seeds.start) / len(concerned)),
+                campaign.seeds.stop - campaign.seeds.start,  # a shard has only some of them
             )
-            for campaign, watcher in concerned
+            for campaign, watcher in watchers
+            if watcher is not None
         ]
         self._taken_by_imports = set(edit.taken)
         self.outcome: Outcome = "unfinished"

@@ -290,10 +290,9 @@ class CheckRun(CheckState):
     def conclude_edit(self) -> None:
         """Decide the outcome of the edit, once all that can break an invariant has run."""
         if self.edit_check is not None:
-            is_stopped = any(report.stopped_by for _, report in self.reports)
             self.edit_check.conclude(
                 is_broken=self.is_broken,
-                is_finished=not (REQUEST.is_made or self.error or is_stopped),
+                is_finished=not (REQUEST.is_made or self.error),
                 are_numbers_changed=any(check_report.recorded_mismatch(*it) for it in self.reports),
             )
 
@@ -309,7 +308,9 @@ class CheckRun(CheckState):
             for path in (f"reference/{name}" for name in edited_files())
         }
         is_tried = self.edit_outcome not in {"not exercised", "unfinished"}
-        if is_tried and all(map(self.campaigns.has_passed, owners or [DOCUMENTED])):
+        if self.edit_check is not None and any(report.stopped_by for _, report in self.reports):
+            complain("the rules are not recorded, as a search did not end: --record-rules does it")
+        elif is_tried and all(map(self.campaigns.has_passed, owners or [DOCUMENTED])):
             record_rules()
             if self.edit_check is not None:
                 self.edit_check.is_recorded = True

@@ -10,6 +10,7 @@ from malachi_model.checker.model.network.mixes import (
     FOCUSES,
     NAMES,
     Dice,
+    Focus,
     draw_layout,
     draw_mix,
     widened,
@@ -77,10 +78,21 @@ def play_seed(seed: int, roles: Roles = Roles()) -> Run:
     return Run(player, tuple(drawer.script), drawer.was_due)
 
 
-def go_on(layout: Layout, actions: Sequence[Action], seed: int, roles: Roles = Roles()) -> Run:
+def focus_of(seed: int) -> Focus:
+    """Return the part of the protocol that the run of a seed stresses. It is its first draw."""
+    return Dice(seed).choice(FOCUSES)
+
+
+def go_on(
+    layout: Layout,
+    actions: Sequence[Action],
+    seed: int,
+    roles: Roles = Roles(),
+    focus: Focus | None = None,
+) -> Run:
     """Play the beginning of a run, and draw another end: more faults, and then service."""
     dice, player = Dice(seed), Player(layout, roles)
-    episodes = Episodes(dice, player, draw_mix(dice, dice.choice(FOCUSES), layout))
+    episodes = Episodes(dice, player, draw_mix(dice, focus or dice.choice(FOCUSES), layout))
     with playing(player, f"a run that goes on with seed {seed}"):
         episodes.go_on(actions)
     return Run(player, tuple(episodes.script), episodes.was_due)

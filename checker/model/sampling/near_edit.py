@@ -99,26 +99,30 @@ class _Places:
         self._dice = dice
         self.kinds: dict[Hashable, dict[Hashable, list[tuple[Trial, Place]]]] = {}
         self._tries: Counter[Hashable] = Counter()
+        self._seeds: Counter[int] = Counter()
 
     def add(self, trial: Trial, place: Place) -> None:
         """Keep a place. One seed must not fill a context, as its cluster may allow no harm."""
         kept = self.kinds.setdefault(place.kind, {}).setdefault(place.context, [])
         if all(other.seed != trial.seed for other, _ in kept):
             kept.append((trial, place))
-            kept.sort(key=lambda each: each[1].at)  # an early place is cheap to go back to
+            kept.sort(key=self._cost)
             del kept[KEPT:]
+
+    def _cost(self, kept: tuple[Trial, Place]) -> int:
+        """Rate a place. An early one is cheap to go back to, and a new seed has a new cluster."""
+        trial, place = kept
+        return (AFTER_A_TURN + place.at) * (1 + self._seeds[trial.seed])
 
     def draw(self) -> Trial:
         """Return a run that goes on from a place, mostly an early one that was seldom tried."""
         dice, tries = self._dice, self._tries
         (kind,) = dice.choices([*self.kinds], [1 / (1 + tries[it]) for it in self.kinds])
-        contexts = self.kinds[kind]
-        costs = [
-            (1 + tries[kind, it]) * (AFTER_A_TURN + kept[0][1].at) for it, kept in contexts.items()
-        ]
-        (context,) = dice.choices([*contexts], [1 / cost for cost in costs])
-        tries.update([kind, (kind, context)])
-        trial, place = dice.choice(contexts[context])
+        best = {context: min(kept, key=self._cost) for context, kept in self.kinds[kind].items()}
+        weights = [1 / (1 + tries[kind, context]) / self._cost(it) for context, it in best.items()]
+        ((trial, place),) = dice.choices([*best.values()], weights)
+        tries.update([kind, (kind, place.context)])
+        self._seeds[trial.seed] += 1
         turn = Turn(place.at, dice.getrandbits(32), place.lead)
         return trial._replace(turns=(*trial.turns, turn))
 

@@ -24,6 +24,7 @@ from malachi_model.checker.model.network.actions import (
 from malachi_model.checker.model.network.nodes import Event, Node, Roles
 from malachi_model.checker.model.network.random_runs import (
     Run,
+    focus_of,
     go_on,
     play_seed,
     shrink,
@@ -237,7 +238,9 @@ def _play(trial: Trial, roles: Roles) -> Run:
         return play_seed(trial.seed, roles)
     turn = trial.turns[-1]
     layout, actions = pickle.loads(trial.history)  # noqa: S301 - `watch` has written it
-    return go_on(layout, [*actions[: turn.at], *turn.lead], turn.seed, roles)
+    # The requests and faults that have led to the edit are the likeliest to meet its effect.
+    focus = focus_of(trial.seed) if turn.seed % 3 else None
+    return go_on(layout, [*actions[: turn.at], *turn.lead], turn.seed, roles, focus)
 
 
 class _Surroundings:
