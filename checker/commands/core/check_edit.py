@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from malachi_model.checker.commands.core.check_campaigns import Campaign
 from malachi_model.checker.commands.core.check_report import names_line
@@ -13,10 +13,13 @@ from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.model.sampling.near_edit import Difference, NearEdit
 from malachi_model.checker.support.edit_probes import Probe, unexercised
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import progress_line
+from malachi_model.checker.support.output import complain, progress_line
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.rule_edits import RuleEdit
 from malachi_model.checker.support.wording import counted
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.proofs.after_edit import ProofNews
 
 Outcome = Literal["broken", "changed", "not exercised", "same", "unfinished"]
 EXITS: dict[Outcome, Exit] = {
@@ -45,6 +48,7 @@ class EditRuns:
     near: NearEdit
     budget: int
     """As many as the protocol has fixed runs."""
+    proof: "ProofNews | None" = None
 
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""
@@ -55,6 +59,7 @@ class EditRuns:
             "mattered": tally.mattered,
             "difference": tally.difference and tally.difference._asdict(),
             "false_guarantee": tally.false_guarantee,
+            "proof": self.proof and self.proof.as_json(),
         }
 
 
@@ -118,6 +123,16 @@ class EditCheck:
         else:
             self.outcome = "not exercised" if self.unexercised() else "same"
 
+    def prove(self, workers: int) -> None:
+        """If no harm was found, try the proofs. That changes neither outcome nor exit code."""
+        if self.outcome in {"broken", "unfinished"}:
+            return
+        try:
+            for each in self.runs:
+                each.proof = each.protocol.prove_edit(workers)
+        except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - the outcome is still told
+            complain(f"the proof did not finish ({error!r}): `malachi-model prove` says more")
+
     @property
     def exit_code(self) -> Exit:
         """The exit code that the outcome asks for."""
@@ -162,6 +177,7 @@ class EditCheck:
         for each in self.runs:
             if (news := each.near.tally.false_guarantee) is not None:
                 yield f"No harm, but the proof needs another guarantee: {news}."
+            yield from each.proof.lines if each.proof else ()
         yield from self._advice()
 
     def _advice(self) -> Iterator[str]:

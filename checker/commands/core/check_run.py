@@ -236,6 +236,7 @@ class CheckRun(CheckState):
             self.finish_edit()
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
+        self.prove_edit()
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
         """Search the scopes and play the random runs in workers, and store the results.
@@ -300,6 +301,11 @@ class CheckRun(CheckState):
         """Add the exit code of the edit to the check."""
         if self.edit_check is not None:
             self.exits.append(self.edit_check.exit_code)
+
+    def prove_edit(self) -> None:
+        """Try the proof of an edit, outside the cache's watch of the rules."""
+        if self.edit_check is not None and not (self.skips_proof or REQUEST.is_made):
+            self.edit_check.prove(self.given["workers"])
 
     def accept_rules(self) -> None:
         """Record the rules, if this check has tried each edited file on its protocol."""

@@ -16,9 +16,11 @@ from malachi_model.checker.model.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import complain
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Sampled
+    from malachi_model.checker.commands.proofs.after_edit import ProofNews
     from malachi_model.checker.model.defects.seeding import Defect
     from malachi_model.checker.model.defects.target.seeding import TargetDefect
     from malachi_model.checker.model.sampling.campaign import Sampler, Tally
@@ -99,6 +101,10 @@ class Protocol(ABC):
     def defects(self) -> "Sequence[Defect | TargetDefect]":
         """Return the bugs that are seeded in its rules on purpose."""
         return ()
+
+    def prove_edit(self, _workers: int, /) -> "ProofNews | None":
+        """Repeat the part of its proof that an edit touches; None if it has no such proof."""
+        return None
 
     def expected_searches(self) -> "list[ExpectedSearch]":
         """Return its defects and findings that a search has to show."""
@@ -197,6 +203,12 @@ class _Target(Protocol):
         from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 
         return TARGET_DEFECTS
+
+    def prove_edit(self, workers: int, /) -> "ProofNews | None":
+        from malachi_model.checker.commands.proofs.after_edit import proof_after_edit
+
+        complain("no harm was found: trying the proof, which --no-proof or Ctrl-C leaves out")
+        return proof_after_edit(workers)
 
     def play_defects(self) -> "list[TargetResult]":
         from malachi_model.checker.report.target_defects import play_defect

@@ -51,7 +51,7 @@ LONGEST = 70
 
 def value_text(value: object) -> str:
     """Describe any value in brief, such as a field of a message that has no words of its own."""
-    names = {**NAMES, Segment: segment_text, Span: _span}
+    names: Names = {**NAMES, Segment: segment_text, Span: _span}
     return shorten(shown(value, names=names), LONGEST, placeholder=" ...")
 
 

@@ -6,7 +6,7 @@ steps, and finds the states that are one event away from a place at which the ed
 """
 
 import pickle
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import fields, replace
 from random import Random
 from typing import Any, NamedTuple, get_args
@@ -55,7 +55,7 @@ AFTER_A_FAULT = 0.3
 """The share of them that come after a further fault of the node."""
 GUARANTEES_EVERY = 16
 """Of the runs that differ, one in so many has its messages judged, which triples its time."""
-FIRST_STATES = (vnode.first_state, store.blank)
+FIRST_STATES: tuple[Callable[..., Node], ...] = (vnode.first_state, store.blank)
 """The rules that the network calls outside any step."""
 
 
@@ -167,14 +167,15 @@ class TargetWatcher:
     def _difference_in_first_states(self, settings: Settings) -> Difference | None:
         edit = self._edit
         edit.taken.clear()
-        names = sorted(settings.tokens), [disk.broker for disk in settings.first_disks]
+        names: tuple[Sequence[str], ...] = (
+            sorted(settings.tokens),
+            [disk.broker for disk in settings.first_disks],
+        )
         for rule, some in zip(FIRST_STATES, names, strict=True):
             for name in some:
                 before, after = (
-                    result_of(
-                        lambda make, name: (make(settings, name), ()), it.counterpart(rule), name
-                    )
-                    for it in (edit.recorded, edit.current)
+                    result_of(_formed, rules.counterpart(rule), settings, name)
+                    for rules in (edit.recorded, edit.current)
                 )
                 if before != after:
                     return difference_of(f"{name} is formed", name, before, after)
@@ -231,6 +232,10 @@ class TargetWatcher:
         fault, left, event = dice.choice(faults)
         result = result_of(self._roles.step, left, event)
         return left if result is None else result.node, (fault,)
+
+
+def _formed(rule: Callable[..., Node], settings: Settings, name: str) -> tuple[Node, Sends]:
+    return rule(settings, name), ()
 
 
 def _play(trial: Trial, roles: Roles) -> Run:
