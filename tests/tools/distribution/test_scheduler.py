@@ -173,6 +173,13 @@ def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
     assert report["sampled"]["runs"] == 3
 
 
+def test_a_worker_searches_a_generated_scope_as_the_caller_would(dask, copy):
+    code, report = reported(copy, "check", "target-cached-stale-crash", *dask.with_two_workers())
+
+    assert (code, report) == reported(copy, "check", "target-cached-stale-crash")
+    assert (code, report["scopes"][0]["engine"]) == (Exit.OK, "covering, wide")
+
+
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option, "--junit", "missing.xml")
