@@ -126,7 +126,8 @@ def test_after_an_edit_of_a_role_the_target_is_tried_first(capsys, monkeypatch):
     edit = Edit("committed_end", "reference/target/store.py", 1)
     monkeypatch.setattr(check_run, "edited_definitions", lambda: [edit])
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 0)
-    scopes = [scope_named(name) for name in ("overlap-raft", "target-reader", "target-retry")]
+    names = ("overlap-raft", "target-reader", "target-retry")
+    scopes = [replace(scope_named(name), level=Level.QUICK) for name in names]
     monkeypatch.setattr(check_run, "SCOPES", scopes)
 
     code, report = reported(capsys, "-x", "--no-cache")

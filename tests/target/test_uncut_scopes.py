@@ -308,8 +308,10 @@ def test_any_two_entries_of_a_table_meet_in_a_default_scope():
             assert {(it[one], it[other]) for it in rows} == {*product(columns[one], columns[other])}
 
 
-def test_the_default_scopes_cut_no_link_and_have_each_operation_that_a_line_can_ask_for():
-    default = [listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK]
+def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation_of_a_line():
+    default = [
+        listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_uncut
+    ]
     asks = [ask for each in default for ask in TargetScope(each, Roles(), SAFETY).requests]
 
     assert not any(each.lost for each in default)

@@ -4,7 +4,9 @@ A step is *quiet* if no judge sees it and it sends nothing new. Nobody can tell 
 taken a quiet step, so its set has both states. Every other step is a *move*.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from malachi_model.checker.search.covering.system import Bits, EndlessError, Phase, System, members
@@ -50,6 +52,19 @@ class Settled(NamedTuple):
     """The label of each move, with the states to which it leads."""
 
 
+@dataclass(slots=True)
+class _Image:
+    """The steps from one set of states, but for those that stay in it and have no label."""
+
+    tried: Bits = 0
+    effective: Bits = 0
+    """Those of the tried events that cause such a step."""
+    causes: dict[tuple[Bits, Bits], Bits] = field(default_factory=dict)
+    """For a label and its targets, the events that lead there."""
+    steps: dict[Bits, Steps] = field(default_factory=dict)
+    """By the effective events of an inbox."""
+
+
 class NodeSets:
     """Computes on sets of one node's states. It asks the system once for each state and event."""
 
@@ -63,10 +78,8 @@ class NodeSets:
         self.emitted: Bits = 0
         """The union of the labels of its steps so far."""
         self._steps: dict[int, dict[int, tuple[int, Bits]]] = {}
-        self._images: dict[Bits, dict[int, tuple[tuple[Bits, Bits], ...]]] = {}
-        self._all_steps: dict[tuple[Bits, Bits], Steps] = {}
+        self._images: defaultdict[Bits, _Image] = defaultdict(_Image)
         self._settled: dict[tuple[Bits, Bits, Bits], Settled] = {}
-        self._inboxes: dict[Bits, tuple[int, ...]] = {}
         self._traits: dict[int, frozenset[Hashable]] = {}
         self._outlines: dict[Bits, int] = {}
         self._outline_numbers: dict[frozenset[Hashable], int] = {}
@@ -152,36 +165,33 @@ class NodeSets:
         raise EndlessError(self.name, [self.states[each] for each in members(states)])
 
     def _steps_from(self, states: Bits, inbox: Bits) -> Steps:
-        steps = self._all_steps.get((states, inbox))
+        image = self._images[states]
+        if inbox & ~image.tried:
+            self._try_events(states, inbox, image)
+        steps = image.steps.get(inbox & image.effective)
         if steps is None:
-            steps, images = {}, self._images.setdefault(states, {})
-            events = self._events_in(inbox)
-            if missing := [event for event in events if event not in images]:
-                self.watch()
-                listed = list(members(states))
-                images.update((event, self._image(listed, event)) for event in missing)
-            for event in events:
-                for label, targets in images[event]:
+            steps = image.steps[inbox & image.effective] = {}
+            for (label, targets), events in image.causes.items():
+                if events & inbox:
                     steps[label] = steps.get(label, 0) | targets
-            self._all_steps[states, inbox] = steps
         return steps
 
-    def _image(self, states: list[int], event: int) -> tuple[tuple[Bits, Bits], ...]:
-        steps: Steps = {}
-        known = self._steps.setdefault(event, {})
-        for state in states:
-            target, label = known.get(state) or self.step(state, event)
-            if label or target != state:
-                steps[label] = steps.get(label, 0) | 1 << target
-        return tuple(steps.items())
-
-    def _events_in(self, inbox: Bits) -> tuple[int, ...]:
-        if inbox not in self._inboxes:
-            events = tuple(members(inbox))
-            if len(events) > MOST_IN_AN_INBOX:
-                raise EndlessError(self.name, [self.system.signals.values[it] for it in events])
-            self._inboxes[inbox] = events
-        return self._inboxes[inbox]
+    def _try_events(self, states: Bits, inbox: Bits, image: _Image) -> None:
+        self.watch()
+        if inbox.bit_count() > MOST_IN_AN_INBOX:
+            raise EndlessError(self.name, [self.system.signals.values[it] for it in members(inbox)])
+        listed = list(members(states))
+        for event in members(inbox & ~image.tried):
+            steps: Steps = {}
+            known = self._steps.setdefault(event, {})
+            for state in listed:
+                target, label = known.get(state) or self.step(state, event)
+                if label or not states >> target & 1:
+                    steps[label] = steps.get(label, 0) | 1 << target
+            for step in steps.items():
+                image.causes[step] = image.causes.get(step, 0) | 1 << event
+                image.effective |= 1 << event
+        image.tried |= inbox
 
 
 def _moves_among(steps: Steps, news: Bits, unseen: Bits) -> tuple[tuple[Bits, Bits], ...]:
