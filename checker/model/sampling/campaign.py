@@ -105,9 +105,9 @@ class ClusterSampler:
 
     def new_violations(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, apart from those that its holes explain."""
-        return self.unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
+        return self._unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
 
-    def unexplained(self, player: Player) -> frozenset[str]:
+    def _unexplained(self, player: Player) -> frozenset[str]:
         """Return the invariants that a run breaks, and that none of its open holes can break."""
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
@@ -119,7 +119,7 @@ class ClusterSampler:
         tally.acts += sum(bool(each.step.line) for each in player.played)
         tally.steps += len(player.played)
         tally.reached |= player.reached
-        if self.unexplained(player):
+        if self._unexplained(player):
             tally.failing = seed
             return
         if excused := excused_in(player, self.tolerance):

@@ -14,6 +14,7 @@ from malachi_model.checker.model.cluster.ordered import RunStep
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import SHARED, Task, range_name, segment_name
+from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.sampling.arguments import draw_positions
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy, Result
@@ -48,6 +49,7 @@ class ClusterWatcher:
         self._sampler, self._edit = sampler, edit
         self._current = ClusterCopy(edit.current, sampler.repairs)
         self._recorded = ClusterCopy(edit.recorded, sampler.repairs)
+        self._known_holes = {hole.name for hole in open_holes(sampler.repairs)}
         self._has_hidden_effects = bool(edit.declarations())
 
     def watch(self, trial: Trial) -> Observation:
@@ -74,10 +76,13 @@ class ClusterWatcher:
         difference = _difference(player, *differing[0]) if differing else None
         has_differed = difference is not None or (trial.history or History()).has_differed
         history = History(tuple(each.step for each in player.played), has_differed)
-        # A run that the edit has not changed needs no experiment: it is one of the recorded rules.
-        is_suspect = has_differed or self._has_hidden_effects
-        judge = self._sampler.new_violations if is_suspect else self._sampler.unexplained
-        return Observation(bool(judge(player)), taken, [*places.values()], difference, history)
+        if has_differed or self._has_hidden_effects:
+            is_broken = bool(self._sampler.new_violations(player))
+        else:
+            # The recorded rules have this very run, so a hole that is open in it is believed. The
+            # list of what each hole can break is not complete, and must not fail a refactoring.
+            is_broken = bool(player.broken) and self._known_holes.isdisjoint(player.history.holes)
+        return Observation(is_broken, taken, [*places.values()], difference, history)
 
     def shrink_trial(self, trial: Trial) -> Script:
         """Return a short script that breaks one of the invariants that a trial breaks."""

@@ -7,7 +7,8 @@ import pytest
 
 from bench.checkouts import Checkout
 from bench.design_changes import PATCHES, patched
-from malachi_model.checker.commands.core.protocols import PROTOCOLS, REPAIRED
+from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED
+from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.arguments import draw_positions
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy
 from malachi_model.checker.model.sampling.dice import Dice
@@ -96,6 +97,14 @@ def test_a_step_with_another_result_is_shown(file, now, before, said):
 
     assert seen.difference.before != seen.difference.after
     assert any(place.differs for place in seen.places)
+
+
+def test_a_refactoring_is_not_blamed_for_an_unlisted_harm_of_a_hole(refactoring, monkeypatch):
+    monkeypatch.setattr(Tolerance, "hole_of", lambda *_: None)
+    watcher = DOCUMENTED.watcher(refactoring)
+    harmed = next(it for it in map(Trial, range(60)) if watcher._play(it).broken)  # noqa: SLF001
+
+    assert not watcher.watch(harmed).is_broken
 
 
 def test_an_edit_of_a_repair_concerns_the_repaired_protocol_alone():
