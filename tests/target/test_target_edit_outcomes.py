@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-from dataclasses import replace
 from zipfile import ZipFile
 
 import pytest
@@ -25,17 +24,16 @@ from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow
 CHECK = ["check", "--protocol", "target", "--no-cache", "--workers", "1", "--no-proof"]
-SCOPE = "target-blank"
+SCOPE = "target-service"
 FENCES = "    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)\n"
 FEWER_FENCES = FENCES.replace("replicas", "replicas[1:]")
 SAME_FENCES = FENCES.replace("disk", "replica")
 RARE_GUARD = f"    if segment.moves > 1000:\n        return ()\n{FENCES}"
 SMALL_CHECK = f"""
 import sys
-from dataclasses import replace
 from malachi_model.checker.commands.core import check_run, protocols
 from malachi_model.checker.commands.main import run
-check_run.SCOPES = [replace(check_run.scope_named("{SCOPE}"), level=protocols.Level.QUICK)]
+check_run.SCOPES = [check_run.scope_named("{SCOPE}")]
 protocols.TARGET_RUNS[protocols.Level.QUICK] = 15
 sys.exit(run(sys.argv[1:]))
 """
@@ -44,7 +42,7 @@ sys.exit(run(sys.argv[1:]))
 @pytest.fixture
 def record_fences(monkeypatch, tmp_path):
     """Make the check small, and return a function that makes `closing.fences` an edit."""
-    monkeypatch.setattr(check_run, "SCOPES", [replace(scope_named(SCOPE), level=Level.QUICK)])
+    monkeypatch.setattr(check_run, "SCOPES", [scope_named(SCOPE)])
     monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
     monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
