@@ -327,7 +327,7 @@ class Service:
     def _facts_about(self, segments: frozenset[SegmentId]) -> set[object]:
         """Return how far the work on some segments is. Only a new fact is progress.
 
-        So a copy that moves to and fro is none, and neither is a head that grows.
+        So a copy that moves back and forth is none, and neither is a head that grows.
         """
         facts: set[object] = set()
         for segment_id in segments:
