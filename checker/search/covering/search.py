@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from operator import or_
+from operator import eq, or_
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.search.covering.node_sets import Attention, NodeSets
@@ -156,6 +156,8 @@ class Search:
         self.queue: list[tuple[int, int, int, State]] = []
         self._along = along
         self._kept: defaultdict[int, list[State]] = defaultdict(list)
+        self._likely: defaultdict[tuple[int, Bits], list[State]] = defaultdict(list)
+        """For a ghost and binding messages, the states that have covered one with these."""
         self._by_outline: dict[Hashable, State] = {}
         self._order = count()
 
@@ -178,9 +180,13 @@ class Search:
 
     def _add(self, state: State) -> None:
         kept, sent = self._kept[state.ghost], state.sent
-        for other in reversed(kept):
-            if other.sent & sent == sent and _are_within(state.sets, other.sets):
-                return
+        likely = self._likely[state.ghost, sent & self.graph.context(state.ghost)[1].loud()]
+        if _cover_among(likely, state) is not None:
+            return
+        if (cover := _cover_among(kept, state)) is not None:
+            likely.append(cover)
+            return
+        likely.append(state)
         self.graph.settle(state)
         if self.graph.is_wide:
             self._join(state)
@@ -210,5 +216,13 @@ class Search:
                 graph.settle(state)
 
 
+def _cover_among(others: Sequence[State], state: State) -> State | None:
+    sent, sets = state.sent, state.sets
+    for other in reversed(others):
+        if other.sent & sent == sent and _are_within(sets, other.sets):
+            return other
+    return None
+
+
 def _are_within(smaller: tuple[Bits, ...], larger: tuple[Bits, ...]) -> bool:
-    return tuple(map(or_, smaller, larger)) == larger
+    return all(map(eq, map(or_, smaller, larger), larger))
