@@ -1,5 +1,6 @@
 """The inputs of the target's proof come from the types, and what it cannot try is not proved."""
 
+import ast
 from dataclasses import dataclass
 from typing import Literal
 
@@ -18,6 +19,7 @@ from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.substitutes import edited_originals
 from malachi_model.checker.prove.target.typed import UncoveredError, build, field_types
+from malachi_model.checker.prove.target.uniformity import bounded_uses
 from malachi_model.reference import target
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import store, values
@@ -87,6 +89,24 @@ def test_the_list_of_narrowings_names_what_exists_and_is_printed(capsys):
     assert narrowing.CASES.keys() <= obligations().keys()
     branches = branches_of(modules_in(target))
     assert narrowing.UNTAKEN.keys() <= {name for it in branches for name in (it.name, it.function)}
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_bounded"),
+    [
+        ("for each in some: flag = each", True),
+        ("followers = ordered[1:]", True),
+        ("first = sorted(segment.replicas)", True),
+        ("vnode = replace(vnode, handovers=Map())", True),
+        ("if a: size *= chosen.min_domains", True),
+        ("place = settings.tokens[name]", True),
+        ("store = replace(store, copies=store.copies.set(key, copy))", False),
+        ("sends = tuple(Send(disk.broker, hello) for disk in segment.replicas)", False),
+        ("end = max(end, message.end)", False),
+    ],
+)
+def test_a_statement_that_could_tell_small_inputs_from_large_ones_is_found(statement, is_bounded):
+    assert bool(list(bounded_uses(ast.parse(statement)))) == is_bounded
 
 
 def test_the_names_and_keys_of_the_proof_fall_where_it_says():

@@ -38,7 +38,7 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
 ):
     recorded = last_proof.LastProof().calls
     monkeypatch.setattr(last_proof, "PATH", tmp_path / "last_proof.json")
-    code = run([*PROVE, "--record", "--format", "json"])
+    code = run([*PROVE, "--record", "--assume-uniform", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
 
     assert (code, report["verdict"]) == (Exit.OK, "proved")

@@ -12,7 +12,7 @@ from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import last_proof, worker
 from malachi_model.checker.prove.target.constants import untested_constants
-from malachi_model.checker.prove.target.guards import EVIDENCE, doubts
+from malachi_model.checker.prove.target.guards import EVIDENCE, doubts, doubts_of_uniformity
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.lemmas import CONCLUSION
 from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES, UNTAKEN, Bounds, narrowings
@@ -83,6 +83,7 @@ def prove_target(
     *,
     is_edited: bool = False,
     records: bool = False,
+    is_uniform: bool = False,
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
@@ -110,6 +111,7 @@ def prove_target(
             open_points = [(REST, f"it needs the other {left} too")]
         else:
             open_points = list(doubts(results, last.called_outside(names) if part else ()))
+            open_points += [] if is_uniform else doubts_of_uniformity(last)
         compared = {number for each in results for number in each.get("constants", ())}
         is_undecided = any(each["unknown"] for each in results)
         if is_undecided or untested_constants(compared) or dict(open_points).keys() - {REST}:

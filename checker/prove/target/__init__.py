@@ -13,5 +13,6 @@ and `quorums` covers other numbers of replicas.
 lists all that they leave out, and `closure` shows that the results of a step are inputs again.
 `substitutes` has the functions that are replaced while the roles run. `guards` looks for code that
 no path has tried. If the proof is undecided, `large_runs` looks for a counterexample on plain
-values. `last_proof` tells which obligations an edit touches.
+values. `last_proof` tells which obligations an edit touches, and `uniformity` which edits may act
+otherwise beyond the bounds.
 """

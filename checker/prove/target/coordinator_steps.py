@@ -73,13 +73,11 @@ def a_move_follows_the_report_of_a_whole_copy(
 # Any coordinator.
 
 
-def _any_inventory(
-    scene: Scene, disk: Disk, about: SegmentId | None, **report: object
-) -> Inventory:
+def _any_inventory(scene: Scene, disk: Disk, *about: SegmentId, **report: object) -> Inventory:
     name = f"inventory {disk.broker}"
     copies = Map[SegmentId, CopyReport]()
-    if about is not None:
-        copies = copies.set(about, build(scene, CopyReport, f"{name} copy", **report))
+    for place, segment_id in enumerate(about):
+        copies = copies.set(segment_id, build(scene, CopyReport, f"{name} copy {place}", **report))
     inventory = build(scene, Inventory, name, disk=disk, copies=copies)
     scene.consider(disk)
     scene.assume(an_inventory_was_once_true(scene.before, inventory))
@@ -89,7 +87,7 @@ def _any_inventory(
 def _inventory_of(scene: Scene, broker: Broker, about: SegmentId, **report: object) -> Inventory:
     """Return an inventory of any disk of a broker, with or without a copy of a segment."""
     disk, has_copy = listings.disk_on(scene, "reported", broker), scene.may(f"b{broker} has a copy")
-    return _any_inventory(scene, disk, about if has_copy else None, **report)
+    return _any_inventory(scene, disk, *([about] if has_copy else []), **report)
 
 
 def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[Inventory]:
@@ -100,6 +98,10 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
         range_id = range_id._replace(topic=topic)
         disk = listings.disk_on(scene, "reported", brokers[place])
         return [_any_inventory(scene, disk, listings.segment_id(scene, range_id=range_id))]
+    if case is narrowing.TWO_COPIES:
+        both = listings.segment_id(scene), listings.segment_id(scene, "second segment")
+        scene.draw.assume(lambda: both[0] < both[1])
+        return [_any_inventory(scene, listings.disk_on(scene, "reported", brokers[0]), *both)]
     has_one = case in {narrowing.ONE_INVENTORY, narrowing.WITH_RACKS}
     if not has_one and case not in {narrowing.TWO_INVENTORIES, narrowing.ALL_INVENTORIES}:
         return []
@@ -109,9 +111,9 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
     if has_one:
         return [_inventory_of(scene, scene.pick("it is from", *brokers), listed.id)]
     if case is narrowing.ALL_INVENTORIES:
-        about = listed.id if scene.may("they have a copy") else None
+        about = [listed.id] if scene.may("they have a copy") else []
         status, end = partial(scene.pick, "reported status", *Status), scene.integer("reported end")
-        return [_any_inventory(scene, it, about, status=status, end=end) for it in listed.replicas]
+        return [_any_inventory(scene, it, *about, status=status, end=end) for it in listed.replicas]
     inventories = []
     for broker in scene.pick("they are from", *combinations(brokers, 2)):
         status = partial(scene.pick, f"status at b{broker}", Status.FENCED, Status.DAMAGED)
@@ -123,7 +125,7 @@ def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
     def views() -> Map[TopicName, Topic]:
         if scene.case is narrowing.NO_VIEW or (kind is not Tick and not scene.may("it has a view")):
             return Map()
-        names = (NAME, OTHER) if scene.case is narrowing.TWO_TOPICS else (NAME,)
+        names = (NAME, OTHER) if scene.case.name == narrowing.TWO_TOPICS.name else (NAME,)
         return Map((name, listings.topic(scene, f"view of {name}", name)) for name in names)
 
     def inventories() -> Map[Broker, Inventory]:

@@ -26,6 +26,7 @@ from malachi_model.reference.target.messages import (
     Response,
     Roll,
     Served,
+    Stored,
 )
 from malachi_model.reference.target.values import RequestId, Segment
 from malachi_model.spec.maps import Map
@@ -57,7 +58,7 @@ def a_job_holds_no_records_back(page: Page) -> Formula:
 # Any frontend.
 
 
-def _any_job(scene: Scene, name: str, kind: type) -> Job:
+def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
     def operation() -> object:
         return arbitrary.operation(scene, f"{name}.operation", job.request, is_checked=True)
 
@@ -77,18 +78,28 @@ def _any_job(scene: Scene, name: str, kind: type) -> Job:
     if Varies.JOBS not in scene.case.varies:
         narrowed |= {"given_up": None, "closing": None}
         narrowed |= {} if kind is Served else {"segment": None}
-    job: Job = build(scene, Job, name, **narrowed)
+    job: Job = build(scene, Job, name, **narrowed | fixed)
     return job
 
 
 def _any_jobs(scene: Scene, kind: type) -> list[Job]:
-    """Return a job that the event may be about, and one of another client."""
+    """Return a job that the event may be about, and one that it is not about."""
     job = _any_job(scene, "job", kind)
-    if kind in {Tick, Fenced}:  # which go through all jobs
+    if kind is Tick:  # which is about all jobs
         return [job]
+    if kind is Fenced:
+        closing = arbitrary.closing(scene, "other closing")
+        ranges = closing.segment.id.range_id, listings.segment_id(scene).range_id
+        other = _any_job(scene, "other job", kind, closing=closing)
+        pair = job.request.client, other.request.client
+        scene.draw.assume(lambda: ranges[0] != ranges[1] and pair[0] < pair[1])
+        return [job, other]
     other = _any_job(scene, "other job", kind)
-    client, clients = other.request.client, (job.request.client, arbitrary.request(scene).client)
-    scene.draw.assume(lambda: client not in clients)
+    request, known = other.request, (job.request, arbitrary.request(scene))
+    if kind is Stored:
+        scene.draw.assume(lambda: request not in known)
+    else:
+        scene.draw.assume(lambda: all(request.client != each.client for each in known))
     return [job, other]
 
 

@@ -6,6 +6,7 @@ from typing import Any
 from malachi_model.checker.prove.branches import branches_of
 from malachi_model.checker.prove.edited_branches import EXERCISED, untried_edits
 from malachi_model.checker.prove.target.constants import modules_in, untested_constants
+from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import UNTAKEN
 from malachi_model.checker.prove.target.quorums import COUNTED_BY
 from malachi_model.checker.prove.target.substitutes import edited_originals
@@ -15,6 +16,16 @@ MOST_BRANCHES = 5
 """So many untaken branches are named."""
 EVIDENCE = ("constants", "taken", "called", EXERCISED, "returned", "crashes")
 """The fields of a result that are no part of the report."""
+
+
+def doubts_of_uniformity(last: LastProof) -> list[tuple[str, str]]:
+    """Return the edits that may act otherwise beyond the bounds than within them."""
+    found = [("beyond the bounds", why) for why in last.new_bounded_uses()]
+    advice = (
+        "the proof has tried this only on the small inputs that `prove -v` lists. If it treats all"
+        " others alike, say so: malachi-model prove --protocol target --record --assume-uniform"
+    )
+    return [*found, ("uniformity", advice)] if found else []
 
 
 def doubts(

@@ -13,7 +13,7 @@ from malachi_model.checker.model.network.history import (
 )
 from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.integers import Number, unknown
-from malachi_model.checker.prove.target.lazy import Lazy
+from malachi_model.checker.prove.target.lazy import Lazy, either_answer
 from malachi_model.checker.prove.target.names import NAME, code_of
 from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of
 from malachi_model.checker.support.formulas import (
@@ -54,6 +54,9 @@ class Origin(NamedTuple):
 
     source: SegmentId | RequestId
     offset: int
+
+    def __bool__(self) -> bool:
+        return either_answer(f"the record at {self.offset} has a value")
 
 
 _VALUES: dict[Key, Any] = {}

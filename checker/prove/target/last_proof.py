@@ -7,10 +7,12 @@ a class or of the proof itself, touches all obligations.
 import ast
 import builtins
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from malachi_model.checker.prove.target.uniformity import bounded_uses
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.definitions import definitions, hash_of_tree, parse_stripped
 from malachi_model.checker.support.exits import CommandError
@@ -46,12 +48,24 @@ def current_code() -> dict[str, tuple[str, ast.AST]]:
     return found
 
 
+def _hashes_of_uses(code: Mapping[str, tuple[str, ast.AST]]) -> dict[str, str]:
+    """Return the hashes of the statements of each function that depend on the bounds."""
+    found = {
+        name: " ".join(hash_of_tree(use) for use, _, _ in bounded_uses(node))
+        for name, (_, node) in code.items()
+        if isinstance(node, ast.FunctionDef)
+    }
+    return {name: hashes for name, hashes in found.items() if hashes}
+
+
 def record(results: Sequence[Mapping[str, Any]]) -> None:
     """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
     cheapest_first = sorted(results, key=lambda result: result["paths"])
+    code = current_code()
     content = {
         "calls": {result["step"]: " ".join(result["called"]) for result in cheapest_first},
-        "code": {name: its_hash for name, (its_hash, _) in current_code().items()},
+        "code": {name: its_hash for name, (its_hash, _) in code.items()},
+        "uniform": _hashes_of_uses(code),
     }
     try:
         PATH.write_text(json.dumps(content, indent=0) + "\n", "utf-8")
@@ -68,9 +82,10 @@ class LastProof:
             self.calls = {name: set(text.split()) for name, text in content["calls"].items()}
             """The functions that each obligation has called."""
             hashes = dict(content["code"])
+            self._uniform = {name: text.split() for name, text in content["uniform"].items()}
         except (OSError, ValueError, LookupError, TypeError, AttributeError):
-            self.calls, hashes = {}, {}
-        code = current_code()
+            self.calls, hashes, self._uniform = {}, {}, {}
+        self._code = code = current_code()
         self.edited = {name for name in code if code[name][0] != hashes.get(name)}
         self.edited |= hashes.keys() - code.keys()
         self._touches_all = not all(
@@ -84,6 +99,18 @@ class LastProof:
         known = [name for name in self.calls if name in obligations]
         running = [name for name in known if self.calls[name] & self.edited]
         return list(dict.fromkeys(new + running + (known if self._touches_all else [])))
+
+    def new_bounded_uses(self) -> Iterator[str]:
+        """Describe the first statement of each function that depends on the bounds, and is new."""
+        for name, (_, node) in self._code.items():
+            if name not in self.edited or not isinstance(node, ast.FunctionDef):
+                continue
+            accepted = Counter(self._uniform.get(name, ()))
+            for use, line, reason in bounded_uses(node):
+                accepted[hash_of_tree(use)] -= 1
+                if accepted[hash_of_tree(use)] < 0:
+                    yield f"{name}, line {line}: {reason} is new or edited"
+                    break
 
     def called_outside(self, touched: Collection[str]) -> set[str]:
         """Return the functions that the other obligations have called."""

@@ -70,6 +70,7 @@ TYPES = (
     "There are the vnodes v1 and v2, one group, the policy p, and an undefined vnode and policy.",
     f"No range has a negative number. A cursor's source is from -1 to {MOST_SOURCES}.",
     "A key is None, which falls into the lower half of the keyspace, or one of the upper half.",
+    "Only at a Stored may two jobs have one client. At a Fenced, the second closes another head.",
     "Brokers are ranked upward or downward.",
 )
 """What narrows each value of a type, wherever it occurs."""
@@ -154,18 +155,20 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         messages.Consume: {"max_records": int},
         CreateTopic: {"topic": TopicName},
     },
-    "A store has four more copies: one that it leads, and three with one status": {
+    "A store has five more copies: two that it leads, and three with one status": {
         Store: {"copies": Map[SegmentId, Copy], "leads": Map[SegmentId, Lead]},
     },
-    "A primary holds back up to one earlier answer": {Lead: {"waiters": tuple[Waiter, ...]}},
-    "A frontend has two jobs, and one at a Tick or a Fenced. They have skipped nothing yet": {
+    "A primary holds back up to one earlier answer, or two Stored at a Holds": {
+        Lead: {"waiters": tuple[Waiter, ...]}
+    },
+    "No job has skipped yet. Except at a Tick there is a second, which the event is not about": {
         Frontend: {"jobs": Map[RequestId, Job]},
         Page: {"skips": tuple[vocabulary.Skip, ...]},
     },
     "A vnode remembers up to one result for a topic: Ok, or one refusal": {
         Entry: {"decided": Map[str, tuple[int, messages.Result]]},
     },
-    "A coordinator closes one head, and an inventory has up to one copy": {
+    "A coordinator closes one head, and an inventory has up to one copy in most cases": {
         Coordinator: {"closings": Map[SegmentId, Closing]},
         Inventory: {"disk": Disk, "copies": Map[SegmentId, CopyReport]},
     },
@@ -225,6 +228,7 @@ class Case(NamedTuple):
 ANY = Case("any", ALL, None)
 NO_VIEW = Case("one inventory and no view", ALL & ~SHAPES, 0)
 ANY_COPY = Case("any copy at b1 or the spare", SHAPES, 1)
+TWO_COPIES = Case("two copies at b1", Varies.RANGES, 0)
 ONE_INVENTORY = Case("one inventory, about the listed segment", Varies.SUSPECTS, 1)
 WITH_RACKS = Case("the same with racks", Varies.RACKS, 1)
 TWO_INVENTORIES = Case("two inventories, about a sealed segment", Varies(0), 1)
@@ -243,7 +247,8 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         Case("one range", Varies.POLICIES | RETENTION, None),
         Case("two segments in any ranges", Varies.RANGES | Varies.BYTE_LIMITS, 2),
         Case("no inventory", Varies.SUSPECTS | RETENTION, 1),
-        *(TWO_TOPICS, ALL_INVENTORIES, ANY_COPY, TWO_INVENTORIES, ONE_INVENTORY, WITH_RACKS),
+        *(TWO_TOPICS, TWO_TOPICS._replace(varies=Varies.POLICIES | Varies.AGE_LIMITS), TWO_COPIES),
+        *(ALL_INVENTORIES, ANY_COPY, TWO_INVENTORIES, ONE_INVENTORY, WITH_RACKS),
     ),
     "a coordinator gets Fenced": (Case("any ranges", _ONE_RING, 1),),
     "a frontend gets Fenced": (Case("any ranges", _ONE_RING, 1),),
@@ -253,6 +258,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a vnode gets OpenSegment": (
         Case("one range", Varies.POLICIES | RETENTION, None),
         Case("any ranges", SHAPES | Varies.POLICIES | RETENTION, 1),
+        Case("suspects", Varies.SUSPECTS, 1),
         Case("placement", PLACEMENT | RETENTION, 0),
     ),
     "a vnode gets RecordSeal": _OF_A_VNODE,
@@ -265,6 +271,14 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a vnode gets Expire": _OF_A_VNODE,
 }
 """The obligations that are proved case by case. Each other one has the case `ANY`."""
+
+SAMPLED = {
+    *("max_age_ms", "max_bytes", "retention", "policy", "policies", "default_policy", "policy_of"),
+    *("spread_by", "min_domains", "attributes", "suspects", "ranking", "inventories"),
+    *("tokens", "position_of", "key_start", "key_end", "keyspace_size", "bits"),
+    *("given_up", "decided", "value", "encoded_size"),
+}
+"""The names of what has only sample values, or varies only in some cases: see `uniformity`."""
 
 UNTAKEN: Mapping[str, str] = {
     "target.values.Log.edge: `segment.seal is not None` is false": (

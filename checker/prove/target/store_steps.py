@@ -26,11 +26,12 @@ from malachi_model.checker.prove.target.lazy import changed_fields, settled
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.names import OTHER
 from malachi_model.checker.prove.target.records import Piece, Records, pieces_of
+from malachi_model.checker.prove.target.requests import received
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import UncoveredError, build
 from malachi_model.checker.support.formulas import Formula, all_equal, all_of, equal
 from malachi_model.reference.target.events import Damage, Delivery, Start
-from malachi_model.reference.target.messages import Absent, Append, Status, Stored
+from malachi_model.reference.target.messages import Absent, Append, Holds, Status, Stored
 from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
 from malachi_model.reference.target.values import Disk, RequestId
 from malachi_model.spec.maps import Map
@@ -104,11 +105,13 @@ def any_copy(scene: Scene, name: str, disk: Disk, *statuses: Status | None) -> C
     return copy
 
 
-def any_waiter(scene: Scene, name: str) -> Waiter:
+def any_waiter(
+    scene: Scene, name: str, place: int = 0, kinds: tuple[type, ...] = (Stored, Absent)
+) -> Waiter:
     """Return any answer that the primary of the segment with this name holds back."""
-    kind = scene.pick(f"the type of {name} answer", Stored, Absent)
-    answer: object = build(scene, kind, f"{name} answer", {"segment_id": name})
-    waiter = build(scene, Waiter, f"{name} waiter", answer=answer)
+    kind = scene.pick(f"the type of {name} answer {place}", *kinds)
+    answer: object = build(scene, kind, f"{name} answer {place}", {"segment_id": name})
+    waiter = build(scene, Waiter, f"{name} waiter {place}", answer=answer)
     segment_id = listings.segment_id(scene, name)
     scene.assume(a_pending_answer_waits_for_its_batch(scene.before, segment_id, waiter))
     return waiter
@@ -129,12 +132,15 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
         return Map(ends)
 
     def waiters() -> tuple[Waiter, ...]:
-        return (any_waiter(scene, name),) if scene.may(f"{name} has a waiter") else ()
+        counts = (0, 1, 2) if received(scene.event, Holds) else (0, 1)  # an Append adds the second
+        count = scene.pick(f"the waiters of {name}", *counts)
+        kinds = (Stored, Absent) if count == 1 else (Stored,)
+        return tuple(any_waiter(scene, name, place, kinds) for place in range(count))
 
     return build(scene, Lead, f"{name} lead", held=held, waiters=waiters)
 
 
-LED = "led segment"
+LED = ("led segment", "led segment of another range")
 
 
 def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
@@ -146,7 +152,8 @@ def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
     scene.draw.assume(lambda: subject.seq != led != near != subject.seq)
     scene.draw.assume(lambda: other_range != own_range)
     found = {
-        LED: SegmentId(subject.range_id, led),
+        LED[0]: SegmentId(subject.range_id, led),
+        LED[1]: SegmentId(RangeId(topic, other_range), Sequence(far + 1)),
         "segment of the same range": SegmentId(subject.range_id, near),
         "segment of another range": SegmentId(RangeId(topic, other_range), far),
         "segment of another topic": SegmentId(RangeId(OTHER, own_range), far),
@@ -157,7 +164,7 @@ def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
 
 def _lazy_copy(scene: Scene, name: str, disk: Disk) -> Copy:
     def choose() -> Copy | None:
-        if name != LED:
+        if name not in LED:
             return any_copy(scene, name, disk, scene.pick("the other copies", *Status))
         copy = any_copy(scene, name, disk, Status.OPEN)
         it = scene.before.segment(listings.segment_id(scene, name))
@@ -177,7 +184,7 @@ def _any_store(scene: Scene) -> Store:
     others = _bystanders(scene, subject)
     disk = Disk(scene.pick("the store", *scene.brokers), scene.integer("the store's disk", 0))
     copies = [(scene.give(others[name]), _lazy_copy(scene, name, disk)) for name in others]
-    leads = [(others[LED], any_lead(scene, LED, None))]
+    leads = [(others[name], any_lead(scene, name, None)) for name in LED]
     copy = any_copy(scene, SUBJECT, disk, None, *Status)
     scene.assume(*scene.invariant_of(subject))
     if copy is not None:
