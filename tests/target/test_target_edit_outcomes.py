@@ -24,7 +24,7 @@ from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow
 CHECK = ["check", "--protocol", "target", "--no-cache", "--workers", "1", "--no-proof"]
-SCOPE = "target-service"
+SCOPE = "target-blank"
 FENCES = "    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)\n"
 FEWER_FENCES = FENCES.replace("replicas", "replicas[1:]")
 SAME_FENCES = FENCES.replace("disk", "replica")
@@ -59,6 +59,17 @@ def record_fences(monkeypatch, tmp_path):
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
     return Checkout(tmp_path_factory.mktemp("design"))
+
+
+def small_check(copy, *command):
+    return subprocess.run(
+        [sys.executable, "-c", SMALL_CHECK, *command, "--format", "json"],
+        cwd=copy.root,
+        env=os.environ | copy.variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
 
 
 def reported(capsys, *options, command=CHECK):
@@ -134,14 +145,7 @@ def test_the_runs_near_an_edit_are_the_same_on_any_number_of_cores(record_fences
 @pytest.mark.parametrize("name", ["correct-new-message", "chunks-fixed"])
 def test_a_new_message_field_or_setting_needs_no_edit_of_the_checker(copy, name):
     with patched(copy, PATCHES / f"{name}.patch"):
-        done = subprocess.run(
-            [sys.executable, "-c", SMALL_CHECK, *CHECK, "--format", "json"],
-            cwd=copy.root,
-            env=os.environ | copy.variables,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        done = small_check(copy, *CHECK)
 
     assert outcome_of(done)[0] == "changed", done.stderr
 
@@ -167,3 +171,24 @@ def test_a_correct_change_is_not_broken(copy, patch):
         done = copy.run(*CHECK, "-x", "--format", "json")
 
     assert outcome_of(done)[0] == "changed"
+
+
+def test_acknowledging_at_all_replicas_is_a_change(copy):
+    name = "reference/target/store.py"
+    text = (copy.root / name).read_text("utf-8").replace("[segment.majority - 1]", "[-1]")
+    with copy.edited(name, text):
+        done = small_check(copy, *CHECK, "-x")
+
+    assert (outcome_of(done)[0], done.returncode) == ("changed", Exit.BROKEN)
+
+
+@pytest.mark.long
+def test_a_correct_change_is_recorded_and_goes_to_the_proof(tmp_path):
+    own = Checkout(tmp_path)
+    with patched(own, PATCHES / "correct-bounded-replicate.patch"):
+        done = small_check(own, *CHECK[:-1], "--record")
+
+    report = json.loads(done.stdout)
+    validator("check").validate(report)
+    assert (done.returncode, report["edit"]["is_recorded"]) == (Exit.OK, True)
+    assert report["edit"]["protocols"][0]["proof"]["lines"]
