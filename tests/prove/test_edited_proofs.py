@@ -52,6 +52,15 @@ def test_an_edit_that_loses_records_is_refuted(copy, patch):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("patch", sorted(PATCHES.glob("undecided/*")), ids=lambda patch: patch.stem)
+def test_an_edit_that_loses_records_only_beyond_the_bounds_is_not_proved(copy, patch):
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
+
+    assert verdict in {"unknown", "refuted"}, reason
+
+
+@pytest.mark.long
 def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
     with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
         verdict, reason = verdict_of(copy.run(*PROVE))
