@@ -7,8 +7,8 @@ import pytest
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
 from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
 from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import play_script, serve_after
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
+from malachi_model.checker.model.network.random_runs import play_script, play_seed, serve_after
+from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve, Service
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import Produce, Replicate, Roll
@@ -175,9 +175,12 @@ def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
 
 
 @pytest.mark.slow
-def test_healing_may_take_one_segment_after_the_other():
+@pytest.mark.parametrize(
+    ("segments", "broken"), [(2, set()), (BACKLOG_ROUNDS, {"healing_finishes"})]
+)
+def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segments, broken):
     stage = Stage()
-    for _ in range(BACKLOG_ROUNDS):
+    for _ in range(segments):
         stage.produce("a")
         stage.roll()
     stage.do(LoseDisk("b1"))
@@ -187,7 +190,23 @@ def test_healing_may_take_one_segment_after_the_other():
     with edited("coordinator", f"yield from {heal}", one):
         run = served(stage)
 
-    assert (run.was_due, run.broken) == (True, set())
+    assert run.broken == broken
+    assert run.was_due or broken
+
+
+@pytest.mark.slow
+def test_the_reference_answers_each_request_within_its_round(monkeypatch):
+    waited, wait = set(), Service._slow_round  # noqa: SLF001
+
+    def noting(service):
+        waited.add(service.player)
+        wait(service)
+
+    monkeypatch.setattr(Service, "_slow_round", noting)
+    runs = {seed: play_seed(seed) for seed in range(100)}
+
+    assert [seed for seed, run in runs.items() if run.player in waited and not run.known] == []
+    assert sum(run.was_due for run in runs.values()) > 90
 
 
 def test_a_primary_may_replicate_at_its_tick():

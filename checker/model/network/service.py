@@ -5,7 +5,7 @@ right. Stopped nodes stay stopped. A phase may also cut off a primary that nobod
 or limit what the links carry.
 
 The deadlines leave room for the chapter's free choices: a design that asks one replica after the
-other, or heals one segment in a tick, is slower and keeps every promise.
+other is slower, and keeps every promise.
 """
 
 from collections import Counter
@@ -53,7 +53,7 @@ TRIES = 3
 LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
 """With lower settings, a frontend may give a request up before it has tried each way."""
 BACKLOG_ROUNDS = 20
-"""Until they are done, healing, retention and the sweep never stand still for so many rounds."""
+"""Healing, retention and the sweep have to be done after this many further rounds."""
 LEAST_CAPACITY = 4
 """Consumers make progress if each link carries so many messages in a tick."""
 MOST_MESSAGES = 20_000
@@ -314,31 +314,11 @@ class Service:
             each.id for name in truth.listings for each in truth.segments_ever(name)
         )
         backlog = Backlog(segments, self.live, self.network.now)
-        seen: set[object] = set()
-        idle = 0
-        while next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is not None:
-            facts = self._facts_about(segments)
-            idle = idle + 1 if facts <= seen else 0
-            seen |= facts
-            if idle == BACKLOG_ROUNDS:
-                self._demand(BACKLOG_INVARIANTS, backlog)
-            self._round(self._writes(), is_overdue=idle > 1)
-
-    def _facts_about(self, segments: frozenset[SegmentId]) -> set[object]:
-        """Return how far the work on some segments is. Only a new fact is progress.
-
-        So a copy that moves back and forth is none, and neither is a head that grows.
-        """
-        facts: set[object] = set()
-        for segment_id in segments:
-            segment = self.truth.topic(segment_id.range_id.topic).segment(segment_id)
-            if segment is not None and segment.seal is None:
-                continue
-            facts.update((segment_id, disk) for disk in (segment.replicas if segment else [None]))
-            for broker, store in self.truth.stores.items():
-                if (copy := store.copies.get(segment_id)) is not None:
-                    facts.add((segment_id, broker, copy.status, copy.span.end))
-        return facts
+        for played in range(BACKLOG_ROUNDS):
+            if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
+                return
+            self._round(self._writes(), is_overdue=played >= RECOVERY_ROUNDS)
+        self._demand(BACKLOG_INVARIANTS, backlog)
 
     # Links that stay cut, or carry little.
 
