@@ -21,6 +21,10 @@ FENCED_AGAIN = (
     "1: f1 produces a0 at once; 2: f2 rolls; 3: f1 rolls at once; 4: f1 drops r0.s0 at once;"
     " 2: goes on"
 )
+FENCED_AFTER_EXPIRY = (
+    "1: f2 produces a0 at once; 2: f2 rolls; 3: f1 refreshes at once; 4: f1 rolls at once;"
+    " 5: f1 drops r0.s0 at once; 6: f2 fences at once; 2: goes on; 2: goes on"
+)
 UNRECOVERED_READ = (
     "1: f2 produces a0 at once; 2: b1 stops; 3: f1 refreshes at once;"
     " 4: r0 is read at 0 in a page of 3 through f1"
@@ -76,7 +80,7 @@ def test_keep_edge_does_not_excuse_deleting_the_copy_of_a_listed_record(monkeypa
 
 
 def test_fetch_topic_may_journal_a_refused_seal_that_record_fence_hides():
-    player, alarms = played(FENCED_AGAIN, ["fetch-topic"])
+    player, alarms = played(FENCED_AFTER_EXPIRY, ["fetch-topic"])
 
     assert isinstance(player.frontend("f2").journal[-1], SealSegment)
     assert alarms == player.doubted == set()
