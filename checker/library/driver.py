@@ -130,7 +130,7 @@ class Driver:
         """Let time pass, fire the timer of each running node, and deliver all that follows."""
         self.do(Elapse(TICK_MS))
         for node in self.network.nodes:
-            if node not in self.network.stopped and node not in self.network.layout.brokers:
+            if node not in self.network.stopped:
                 self.do(Fire(node, self.suspects_of(node)))
         self.deliver_all()
 
@@ -145,7 +145,7 @@ class Driver:
                 isinstance(it, Frontend) and it.jobs for it in self.network.nodes.values()
             )
             quiet = quiet + 1 if before == self._lasting_state() and not is_busy else 0
-            if quiet == QUIET_ROUNDS:
+            if quiet == QUIET_ROUNDS + self.network.layout.settings.healing_patience:
                 return
 
     def _lasting_state(self) -> list[object]:

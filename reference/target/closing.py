@@ -58,3 +58,13 @@ def write_backs(closing: Closing) -> Sends:
         for shorter, short_end in heard
         if short_end < long_end
     )
+
+
+def level(before: Closing, heard: Closing) -> Sends:
+    """[TGT-19] Return the write-backs that a report has made necessary, and none a second time.
+
+    A copy that has grown is asked again: what it sent before no longer fills the shorter one.
+    """
+    grown = [disk.broker for disk, end in heard.ends.items() if before.ends.get(disk) != end]
+    asked = write_backs(before)
+    return tuple(send for send in write_backs(heard) if send not in asked or send.to in grown)

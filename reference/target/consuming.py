@@ -8,9 +8,19 @@ Each consume fetches its own view. With a cached one, a primary that has missed 
 """
 
 from malachi_model.reference.target.jobs import Job, Wait, close, turn_to
-from malachi_model.reference.target.messages import Consume, Read, Result, Send, Served
-from malachi_model.reference.target.values import Log, Segment, Topic, owns
-from malachi_model.spec.replies import NoSuchRange
+from malachi_model.reference.target.messages import (
+    Consume,
+    Fetch,
+    LastPage,
+    Place,
+    Read,
+    Result,
+    Send,
+    Served,
+    Successor,
+)
+from malachi_model.reference.target.values import Topic, owns
+from malachi_model.spec.replies import InvalidArgument, NoSuchRange
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Count,
@@ -23,33 +33,73 @@ from malachi_model.spec.vocabulary import (
     Source,
 )
 
+BEYOND_THE_END = InvalidArgument("cursor", "lies beyond the end of the range")
+
+
+def ask(job: Job, consume: Consume) -> Wait:
+    """[TGT-37] Ask the vnode for a view that shows the segment at the job's cursor."""
+    cursor, _ = _progress(job, consume)
+    place = Place(consume.range_id, cursor)
+    return Wait(job, to_vnode=Fetch(job.request, consume.range_id.topic, place=place))
+
 
 def proceed(job: Job, consume: Consume, view: Topic) -> Wait | Result:
     """[TGT-40] Move the cursor on to a segment that may have records for it, and read there."""
-    block = view.metadata.ranges.get(consume.range_id)
-    if block is None:
+    if consume.range_id not in view.metadata.ranges:
         return NoSuchRange()
-    sources = (*block.parents, consume.range_id)
+    sources = view.sources_of(consume.range_id)
     cursor, skips = _progress(job, consume)
-    while cursor.source < len(sources):
-        source = sources[cursor.source]
-        log = view.logs[source]
+    if is_beyond_end(view, consume.range_id, cursor):
+        return BEYOND_THE_END
+    for index in range(cursor.source, len(sources)):
+        log = view.logs[sources[index]]
+        if index > cursor.source:
+            cursor = Cursor(index, Offset(0))
         if cursor.offset < log.start:
-            skips = (*skips, _skip(consume, source, cursor.offset, log.start))
-            cursor = Cursor(cursor.source, Offset(log.start))
-        segment = _segment_at(log, cursor.offset)
+            skips = (*skips, _skip(consume, sources[index], cursor.offset, log.start))
+            cursor = Cursor(index, Offset(log.start))
+        job = replace(job, view=view, page=Page((), cursor, skips))
+        segment = log.segment_at(cursor.offset)
         if segment is not None:
-            job = replace(job, view=view, page=Page((), cursor, skips))
-            return _read(job, consume, view, segment, cursor.offset)
-        if source == consume.range_id:
-            break
-        cursor = Cursor(cursor.source + 1, Offset(0))
-    return Page((), cursor, skips)
+            return read_at(
+                job, view, Read(job.request, segment, cursor.offset, consume.max_records)
+            )
+        if cursor.offset < log.edge:
+            # The view leaves that segment out. To go on would pass its records in silence.
+            return ask(replace(job, segment=None), consume)
+    if view.is_active(consume.range_id):
+        return Page((), cursor, skips)
+    return LastPage((), cursor, skips, successors(view, consume.range_id))
 
 
-def _read(job: Job, consume: Consume, view: Topic, segment: Segment, offset: int) -> Wait:
+def is_beyond_end(view: Topic, range_id: RangeId, cursor: Cursor) -> bool:
+    """[TGT-62] Whether a view shows that a cursor would pass records that are yet to come.
+
+    Where a head ends, only its primary knows.
+    """
+    sources = view.sources_of(range_id)
+    if cursor.source >= len(sources):
+        return True
+    log = view.logs[sources[cursor.source]]
+    return log.head is None and cursor.offset > log.edge
+
+
+def successors(view: Topic, retired: RangeId) -> tuple[Successor, ...]:
+    """[TGT-63] Return the ranges that a split or a merge has made of a range."""
+    ranges = view.metadata.ranges
+    found = []
+    for range_id in sorted(ranges):
+        ancestors = ranges[range_id].parents
+        older = {each for ancestor in ancestors for each in ranges[ancestor].parents}
+        made_of = tuple(ancestor for ancestor in ancestors if ancestor not in older)
+        if retired in made_of:
+            found.append(Successor(range_id, Cursor(len(ancestors), Offset(0)), made_of))
+    return tuple(found)
+
+
+def read_at(job: Job, view: Topic, read: Read) -> Wait:
     """[TGT-41] Ask those replicas that can serve a segment, or close a head that cannot be read."""
-    read = Read(job.request, segment, offset, consume.max_records)
+    segment = read.segment
     if segment.seal is not None:
         # Any one replica may be dead, short or damaged. The first answer counts.
         return Wait(turn_to(job, segment), tuple(Send(d.broker, read) for d in segment.replicas))
@@ -79,7 +129,8 @@ def deliver(job: Job, consume: Consume, served: Served) -> Wait | Result:
     if records or not span.records:
         return page
     # All were for the other half of a split. An empty page would tell the consumer to stop.
-    return proceed(replace(job, page=page), consume, job.view)
+    # The ticks begin again, or a long run of them would time out each try at the same place.
+    return proceed(replace(job, page=page, ticks=0), consume, job.view)
 
 
 def _progress(job: Job, consume: Consume) -> tuple[Cursor, tuple[Skip, ...]]:
@@ -87,14 +138,6 @@ def _progress(job: Job, consume: Consume) -> tuple[Cursor, tuple[Skip, ...]]:
     page = Page((), consume.cursor) if job.page is None else job.page
     cursor = page.cursor if isinstance(page.cursor, Cursor) else Cursor(0, Offset(0))
     return cursor, page.skips
-
-
-def _segment_at(log: Log, offset: int) -> Segment | None:
-    """Return the segment that has an offset, or will have it. The offset has not expired."""
-    for segment in log.segments:
-        if segment.seal is None or offset < segment.seal.end:
-            return segment
-    return None
 
 
 def _skip(consume: Consume, source: RangeId, start: Offset, end: int) -> Skip:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar
 
 from malachi_model.reference.coordinating import RetentionPolicy
-from malachi_model.reference.target import closing
+from malachi_model.reference.target import closing, pacing
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.messages import (
@@ -20,6 +20,7 @@ from malachi_model.reference.target.messages import (
     Inventory,
     ListCopies,
     ListTopics,
+    Members,
     Moved,
     MoveReplica,
     RecordSeal,
@@ -34,7 +35,15 @@ from malachi_model.reference.target.messages import (
 )
 from malachi_model.reference.target.placement import best_move
 from malachi_model.reference.target.ring import routed
-from malachi_model.reference.target.values import Disk, Log, Ring, Segment, Settings, Topic
+from malachi_model.reference.target.values import (
+    Disk,
+    Log,
+    Membership,
+    Ring,
+    Segment,
+    Settings,
+    Topic,
+)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, TopicName
@@ -52,6 +61,10 @@ class Coordinator:
     views: Map[TopicName, Topic] = Map()
     inventories: Map[Broker, Inventory] = Map()
     closings: Map[SegmentId, Closing] = Map()
+    spared: Map[TopicName, frozenset[Broker]] = Map()
+    """From the view of each topic: the brokers whose grace period has not run out."""
+    membership: Membership = Membership()  # noqa: RUF009 - it is frozen
+    transfers: Map[Broker, pacing.Transfers] = Map()
 
     @property
     def ring(self) -> Ring:
@@ -75,8 +88,14 @@ def step(coordinator: Coordinator, event: Delivery[ToCoordinator] | Tick | Start
 
 def _receive(coordinator: Coordinator, message: ToCoordinator) -> Stepped:
     match message:
-        case View(_, topic):
-            return replace(coordinator, views=coordinator.views.set(topic.name, topic)), ()
+        case View(_, topic, spared):
+            views = coordinator.views.set(topic.name, topic)
+            return replace(
+                coordinator, views=views, spared=coordinator.spared.set(topic.name, spared)
+            ), ()
+        case Members(membership):
+            newest = max(coordinator.membership, membership, key=lambda each: each.version)
+            return replace(coordinator, membership=newest), ()
         case Inventory(disk):
             inventories = coordinator.inventories.set(disk.broker, message)
             return replace(coordinator, inventories=inventories), ()
@@ -108,10 +127,23 @@ def tick(coordinator: Coordinator, event: Tick) -> Stepped:
             sends += _tend_sealed(coordinator, topic, range_id, event)
     sends += sweep(coordinator)
 
-    settings, ring = coordinator.settings, coordinator.ring
-    sends += [Send(vnode, ListTopics(ring)) for vnode in sorted(ring)]
-    sends += [Send(disk.broker, ListCopies()) for disk in settings.first_disks]
-    return Coordinator(settings, coordinator.joined, closings=Map(closings)), tuple(sends)
+    settings = coordinator.settings
+    transfers, sends = pacing.pace(settings, coordinator.transfers, coordinator.inventories, sends)
+    sends += ask_for_reports(coordinator, event.suspects)
+    after = replace(coordinator, views=Map(), spared=Map(), inventories=Map())
+    return replace(after, closings=Map(closings), transfers=transfers), tuple(sends)
+
+
+def ask_for_reports(coordinator: Coordinator, suspects: frozenset[Broker]) -> Iterator[Send]:
+    """[TGT-46] Ask each vnode for its topics, and each store for its inventory."""
+    first_disks = coordinator.membership.first_disks(coordinator.settings)
+    reported = [inventory.disk for inventory in coordinator.inventories.values()]
+    new_disks = frozenset(disk for disk in reported if disk not in first_disks)
+    for vnode in sorted(coordinator.ring):
+        yield Send(vnode, ListTopics(coordinator.ring, suspects, new_disks))
+    # A retired broker is asked too. While it runs, it is a source, and has copies to sweep.
+    for disk in first_disks:
+        yield Send(disk.broker, ListCopies())
 
 
 def _tend_sealed(
@@ -121,7 +153,7 @@ def _tend_sealed(
     log = topic.logs[range_id]
     sealed = [segment for segment in log.segments if segment.seal is not None]
     if range_id in topic.metadata.ranges:
-        count = count_expired(log, coordinator.settings.policy_of(topic).retention, event.now)
+        count = count_expired(log, coordinator.settings.retention_of(topic), event.now)
     else:
         count = len(sealed)  # its topic is deleted
     if count > 0:
@@ -165,7 +197,7 @@ def hear_fence(coordinator: Coordinator, fenced: Fenced) -> Stepped:
     heard = closing.hear(before, fenced)
     if not closing.is_agreed(heard, fenced.end):
         closings = coordinator.closings.set(fenced.segment_id, heard)
-        return replace(coordinator, closings=closings), closing.write_backs(heard)
+        return replace(coordinator, closings=closings), closing.level(before, heard)
     seal = RecordSeal(None, fenced.segment_id, fenced.end, fenced.size)
     closings = coordinator.closings.delete(fenced.segment_id)
     return replace(coordinator, closings=closings), (_to_vnode(coordinator, seal),)
@@ -185,6 +217,14 @@ def heal(
     }
     sources = [disk for disk, report in reports.items() if _is_whole(report, segment)]
     wanting = {disk: report for disk, report in reports.items() if disk not in sources}
+    if len(sources) == len(segment.replicas) and _has_leftover(coordinator, segment):
+        # The sweep waits for reports that are newer than the move. An empty tail makes them so.
+        wanting = {
+            disk: report for disk, report in reports.items() if not _is_confirmed(report, segment)
+        }
+    if not sources:
+        # A move may have listed a disk that was just lost, in the place of the last good one.
+        sources = _whole_copies(coordinator, segment)
 
     move = _wanted_move(coordinator, topic, segment, suspects)
     if move is not None:
@@ -193,14 +233,15 @@ def heal(
         assert report is not None
         # A whole copy is not enough. If it is left over from an earlier move, an order to remove
         # it may be under way.
-        if _is_whole(report, segment) and report.move > segment.moves:
+        if _is_confirmed(report, segment):
             yield _to_vnode(coordinator, MoveReplica(segment.id, segment.moves, old, new))
         else:
             wanting[new] = report
 
-    # Each source is asked, because any one of them may be cut off from the broker that needs it.
+    # `pacing` lets the sources take turns. The only whole copy confirms itself.
     for disk, report in wanting.items():
-        for source in sources:
+        others = [source for source in sources if source != disk]
+        for source in others or sources:
             yield Send(source.broker, SendTail(segment, report.end, disk.broker))
 
 
@@ -221,7 +262,8 @@ def sweep(coordinator: Coordinator) -> Iterator[Send]:
     """[TGT-51] Order stores to delete the copies that a view shows to be expired or moved away."""
     for broker in sorted(coordinator.inventories):
         inventory = coordinator.inventories[broker]
-        for segment_id in sorted(inventory.copies):
+        # The newest comes first, since a store drops the earlier expired copies with it.
+        for segment_id in sorted(inventory.copies, reverse=True):
             # A copy is never deleted for lack of news. Its vnode may be silent, its topic may be
             # on the way to another vnode, and its segment may be newer than the view.
             topic = coordinator.views.get(segment_id.range_id.topic)
@@ -230,10 +272,34 @@ def sweep(coordinator: Coordinator) -> Iterator[Send]:
             segment = topic.segment(segment_id)
             if topic.has_expired(segment_id):
                 yield Send(broker, Remove(segment_id, None))
-            elif segment is not None and all(disk.broker != broker for disk in segment.replicas):
-                # The order reaches whichever disk the broker has by then. If the inventory is of a
-                # lost disk, that may be the listed one. So the broker must not be listed at all.
+            elif (
+                segment is not None
+                and is_leftover(inventory, segment)
+                and is_safe_without_leftovers(coordinator, segment)
+            ):
                 yield Send(broker, Remove(segment_id, segment.moves))
+
+
+def is_leftover(inventory: Inventory, segment: Segment) -> bool:
+    """[TGT-51] Whether a store has a copy of a segment that is not listed, nor made for a move."""
+    # An order reaches whichever disk the broker has by then. If the inventory is of a lost disk,
+    # that may be the listed one. So the broker must not be listed at all.
+    if any(disk.broker == inventory.disk.broker for disk in segment.replicas):
+        return False
+    report = inventory.copies.get(segment.id)
+    return report is not None and report.move <= segment.moves
+
+
+def is_safe_without_leftovers(coordinator: Coordinator, segment: Segment) -> bool:
+    """[TGT-51] Whether each listed disk has had a whole copy since the segment's last move.
+
+    An older report would not do. The new disk may have been lost just before it was listed, and the
+    copy that it has replaced may be the last.
+    """
+    if segment.seal is None:
+        return False
+    reports = (_report(coordinator, disk, segment) for disk in segment.replicas)
+    return all(report is not None and _is_confirmed(report, segment) for report in reports)
 
 
 # What the inventories say.
@@ -252,18 +318,45 @@ def _is_whole(report: CopyReport, segment: Segment) -> bool:
     return report.status is not Status.DAMAGED and report.end >= segment.seal.end
 
 
+def _is_confirmed(report: CopyReport, segment: Segment) -> bool:
+    """Whether a copy is whole, and healing has made or confirmed it since the last move."""
+    return _is_whole(report, segment) and report.move > segment.moves
+
+
+def _has_leftover(coordinator: Coordinator, segment: Segment) -> bool:
+    return any(is_leftover(inventory, segment) for inventory in coordinator.inventories.values())
+
+
+def _whole_copies(coordinator: Coordinator, segment: Segment) -> list[Disk]:
+    """Return the disks that have reported a whole copy, whether they are listed or not."""
+    disks = [coordinator.inventories[broker].disk for broker in sorted(coordinator.inventories)]
+    return [
+        disk
+        for disk in disks
+        if (report := _report(coordinator, disk, segment)) is not None
+        and _is_whole(report, segment)
+    ]
+
+
 def _wanted_move(
     coordinator: Coordinator, topic: Topic, segment: Segment, suspects: frozenset[Broker]
 ) -> tuple[Disk, Disk] | None:
-    """[TGT-48] Return the best move. A disk is gone if its broker is suspected or has another."""
-    inventories = coordinator.inventories
-    live = [each.disk for each in inventories.values() if each.disk.broker not in suspects]
+    """[TGT-48] Return the best move.
+
+    A disk is gone if its broker is retired, has another disk, or is suspected and no longer spared.
+    """
+    inventories, retired = coordinator.inventories, coordinator.membership.retired
+    spared = coordinator.spared.get(topic.name, frozenset())
+    reported = [inventory.disk for inventory in inventories.values()]
+    live = [disk for disk in reported if disk.broker not in suspects and disk.broker not in retired]
     gone = [
         disk
         for disk in segment.replicas
-        if disk.broker in suspects or (disk.broker in inventories and disk not in live)
+        if disk.broker in retired
+        or (disk.broker in inventories and disk not in reported)
+        or (disk.broker in suspects and disk.broker not in spared)
     ]
-    settings = coordinator.settings
+    settings = coordinator.membership.applied_to(coordinator.settings)
     return best_move(settings, settings.policy_of(topic), segment, gone, live)
 
 

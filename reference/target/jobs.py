@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from malachi_model.reference.target.closing import Closing, fences
+from malachi_model.reference.target.health import Survey
 from malachi_model.reference.target.messages import Operation, Routed, Sends
 from malachi_model.reference.target.values import RequestId, Segment, Topic
 from malachi_model.spec.values import replace
@@ -11,12 +12,12 @@ from malachi_model.spec.vocabulary import Page, SegmentId
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What a frontend remembers of a request. Jobs do not depend on each other."""
+    """What a frontend remembers of a request, or of one part of a batch."""
 
     request: RequestId
     operation: Operation
     ticks: int = 0
-    """How many ticks the request has lasted."""
+    """How many ticks have passed since the request came, or since a consume's cursor moved."""
     segment: Segment | None = None
     """The segment that it writes, reads or rolls. No other segment can have a produce's batch."""
     silence: int = 0
@@ -28,6 +29,14 @@ class Job:
     """Of a consume: the view in which it found its segment."""
     page: Page | None = None
     """Of a consume: the cursor and the skips so far."""
+    is_checked: bool = False
+    """Of a commit: whether its cursor is known not to lie beyond the end."""
+    survey: Survey | None = None
+    """Of a check of health: the answers so far."""
+    batch: RequestId | None = None
+    """Of a part of a batch: the client's request."""
+    places: tuple[int, ...] = ()
+    """Of a part of a batch: where its records are in the client's batch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +45,7 @@ class Wait:
 
     job: Job
     to_stores: Sends = ()
+    """The messages that have their addresses. Only an `Audit` among them is for a vnode."""
     to_vnode: Routed | None = None
     """The frontend addresses it, by its ring."""
 

@@ -11,6 +11,7 @@ from typing import ClassVar, NamedTuple
 from malachi_model.reference.target.values import (
     Address,
     Disk,
+    Membership,
     RequestId,
     Ring,
     Segment,
@@ -28,6 +29,7 @@ from malachi_model.spec.commands import (
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Created, Ok, Refusal
 from malachi_model.spec.vocabulary import (
+    Attributes,
     Broker,
     ConsumeCursor,
     Cursor,
@@ -47,7 +49,7 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class Produce:
-    """Append a batch, whose records share one key. The result is a `Placement`."""
+    """Append a batch. The result is a `Placement`, or `Parts` if the batch had to be divided."""
 
     topic: TopicName
     records: tuple[Record, ...]
@@ -100,10 +102,31 @@ class AddVnode:
     vnode: VnodeId
 
 
+@dataclass(frozen=True, slots=True)
+class AddBroker:
+    """Let a broker join, with its formatted disk and its attributes."""
+
+    disk: Disk
+    attributes: Attributes = Map()
+
+
+@dataclass(frozen=True, slots=True)
+class RetireBroker:
+    """Take a broker out of service for good. If it is alive, healing drains it."""
+
+    broker: Broker
+
+
+@dataclass(frozen=True, slots=True)
+class CheckHealth:
+    """Ask whether healing has finished. The result is the cluster's `Health`."""
+
+
+BrokerChange = AddBroker | RetireBroker
 TopicCommand = CreateTopic | SealTopic | DeleteTopic | BindTopicPolicy | SplitRange | MergeRanges
-VnodeOperation = Commit | GetCommitted | AddVnode
-"""What a vnode decides alone. A frontend only passes it on."""
-Operation = Produce | Consume | Describe | Roll | TopicCommand | VnodeOperation
+VnodeOperation = Commit | GetCommitted | AddVnode | BrokerChange
+"""What a frontend passes on to a vnode, which decides it."""
+Operation = Produce | Consume | Describe | Roll | TopicCommand | VnodeOperation | CheckHealth
 
 
 # What a client can be told, beside the replies of the documented protocol.
@@ -131,7 +154,93 @@ class Unavailable(Refusal):
     is_definite: ClassVar[bool] = False
 
 
-Result = Ok | Created | Placement | Page | Ranges | Committed | Refusal
+@dataclass(frozen=True, slots=True)
+class NoSuchBroker(Refusal):
+    """No broker of this name has joined."""
+
+    name: ClassVar[str] = "no_such_broker"
+
+
+@dataclass(frozen=True, slots=True)
+class TooFewBrokers(Refusal):
+    """Fewer brokers would be left than a segment has replicas. Add another one first."""
+
+    name: ClassVar[str] = "too_few_brokers"
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """What became of some records of a batch. The records of one key are in the same part."""
+
+    places: tuple[int, ...]
+    """Where these records are in the batch, counted from 0."""
+    result: Placement | Refusal
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """The result of a batch whose keys fell into several ranges. Each record is in one part."""
+
+    parts: tuple[Part, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Successor:
+    """A range in which the keys of a retired range go on."""
+
+    range_id: RangeId
+    cursor: Cursor
+    """Where its own records begin."""
+    after: tuple[RangeId, ...]
+    """The ranges that have to be read to their last pages first. A merge has two."""
+
+
+@dataclass(frozen=True, slots=True)
+class LastPage(Page):
+    """The page at the end of a retired range. It has no records, and none will follow."""
+
+    successors: tuple[Successor, ...] = ()
+    """Empty if the topic was sealed."""
+
+
+class Reason(Enum):
+    """What keeps healing from being finished."""
+
+    SILENT = "silent"
+    """The node has not answered. A dead broker has to be retired."""
+    BEHIND = "behind"
+    """The vnode has not yet learned of a new disk, or of a change of the brokers."""
+    RETIRED = "retired"
+    """The segment lists a retired broker."""
+    LOST = "lost"
+    """The segment lists a disk that the broker no longer has."""
+    DAMAGED = "damaged"
+    SHORT = "short"
+    """The copy ends below the seal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """One thing that healing waits for: at a node, and perhaps for one segment."""
+
+    reason: Reason
+    node: Address
+    segment_id: SegmentId | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """Whether healing has finished, by reports that are newer than the request."""
+
+    obstacles: tuple[Obstacle, ...]
+
+    @property
+    def is_healed(self) -> bool:
+        """Whether nothing waits. Then one disk may be lost, counted from the request on."""
+        return not self.obstacles
+
+
+Result = Ok | Created | Placement | Parts | Page | LastPage | Ranges | Committed | Health | Refusal
 
 
 # Between a client and a frontend.
@@ -230,6 +339,8 @@ class Locate:
 class ListCopies:
     """Asks a store for its `Inventory`."""
 
+    request: RequestId | None = None
+
 
 @dataclass(frozen=True, slots=True)
 class Remove:
@@ -245,6 +356,14 @@ class CheckDisk:
     """A vnode tells a store which disk it lists for the broker."""
 
     disk: Disk
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A vnode asks a store whether it has the disk that a proposed head lists."""
+
+    disk: Disk
+    proposal: int
 
 
 # From a store.
@@ -282,6 +401,14 @@ class Served:
     request: RequestId
     segment_id: SegmentId
     span: Span
+
+
+@dataclass(frozen=True, slots=True)
+class PastEnd:
+    """A read of a head begins beyond all that its primary has acknowledged."""
+
+    request: RequestId
+    segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,6 +450,7 @@ class Inventory:
 
     disk: Disk
     copies: Map[SegmentId, CopyReport]
+    request: RequestId | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,15 +461,33 @@ class Formatted:
     new: Disk
 
 
+@dataclass(frozen=True, slots=True)
+class Present:
+    """This disk was there after the vnode had made this proposal."""
+
+    disk: Disk
+    proposal: int
+
+
 # To a vnode. A coordinator needs no reply to its commands, so they have no request.
 
 
 @dataclass(frozen=True, slots=True)
+class Place:
+    """A cursor with its range."""
+
+    range_id: RangeId
+    cursor: Cursor
+
+
+@dataclass(frozen=True, slots=True)
 class Fetch:
-    """Asks for a `View` of a topic."""
+    """Asks for a `View` of a topic: a brief one that shows a segment or a place, or else all."""
 
     request: RequestId
     topic: TopicName
+    segment_id: SegmentId | None = None
+    place: Place | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -403,6 +549,16 @@ class ListTopics:
     """Asks for a `View` of each topic, and for the ring if the vnode knows more than this one."""
 
     ring: Ring
+    suspects: frozenset[Broker] = frozenset()
+    new_disks: frozenset[Disk] = frozenset()
+    """The disks that have reported to the coordinator, and are not their brokers' first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Audit:
+    """Asks a vnode for all that it lists, and all that it may list."""
+
+    request: RequestId
 
 
 @dataclass(frozen=True, slots=True)
@@ -422,6 +578,7 @@ class Handover:
     ring: Ring
     disks: Map[Broker, Disk]
     entries: Map[TopicName, Entry]
+    membership: Membership = Membership()  # noqa: RUF009 - it is frozen
 
 
 @dataclass(frozen=True, slots=True)
@@ -438,6 +595,27 @@ class View:
 
     request: RequestId | None
     topic: Topic
+    spared: frozenset[Broker] = frozenset()
+    """For a coordinator: the brokers that have not been suspected for the whole grace period."""
+
+
+@dataclass(frozen=True, slots=True)
+class Members:
+    """These brokers have joined, and these are retired."""
+
+    membership: Membership
+
+
+@dataclass(frozen=True, slots=True)
+class Audited:
+    """What a vnode knew when an `Audit` arrived."""
+
+    request: RequestId
+    vnode: VnodeId
+    ring: Ring
+    membership: Membership
+    disks: Map[Broker, Disk]
+    segments: tuple[Segment, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -468,12 +646,26 @@ ToStore = (
     | ListCopies
     | Remove
     | CheckDisk
+    | Probe
 )
 Routed = Fetch | OpenSegment | RecordSeal | Operate | Forward | MoveReplica | Expire
 """The messages that only one vnode may answer. The ring says which."""
-ToVnode = Routed | ListTopics | Handover | Joined | Formatted
-ToFrontend = Request | View | Decided | Moved | Stored | Absent | Closed | Served | Fenced
-ToCoordinator = View | Moved | Inventory | Fenced
+ToVnode = Routed | ListTopics | Handover | Joined | Formatted | Present | Members | Audit
+ToFrontend = (
+    Request
+    | View
+    | Decided
+    | Moved
+    | Stored
+    | Absent
+    | Closed
+    | Served
+    | Fenced
+    | PastEnd
+    | Audited
+    | Inventory
+)
+ToCoordinator = View | Moved | Inventory | Fenced | Members
 Message = ToStore | ToVnode | ToFrontend | ToCoordinator | Response
 
 

@@ -2,6 +2,8 @@
 
 The batch goes to one head at a time. It goes to the next only when a store has said that it is
 `Absent` from the last. If the primary cannot say, the frontend closes the head and asks a replica.
+
+A batch whose keys fall into several ranges is divided, and each part goes on as a batch of its own.
 """
 
 from malachi_model.reference.target.jobs import Job, Wait, close, turn_to
@@ -19,15 +21,42 @@ from malachi_model.reference.target.messages import (
 )
 from malachi_model.reference.target.values import Segment, Topic
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, Offset, Placement
+from malachi_model.spec.vocabulary import Broker, Offset, Placement, RangeId
 
 
 def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
     """[TGT-37] Ask the vnode for a head, or for news of the segment that may have the batch."""
     if job.segment is not None:
-        return Wait(job, to_vnode=Fetch(job.request, produce.topic))
+        return Wait(job, to_vnode=Fetch(job.request, produce.topic, job.segment.id))
     key = produce.records[0].key
     return Wait(job, to_vnode=OpenSegment(job.request, produce.topic, key, suspects))
+
+
+def divide(job: Job, produce: Produce, view: Topic) -> tuple[Job, ...]:
+    """[TGT-61] Return a job for each range of a batch's keys, or none if the batch stays whole."""
+    if job.segment is not None:
+        # That segment may have the batch. Its parts would store the records a second time.
+        return ()
+    by_range: dict[RangeId, list[int]] = {}
+    for place, record in enumerate(produce.records):
+        if (range_id := view.range_for(record.key)) is not None:
+            by_range.setdefault(range_id, []).append(place)
+    if len(by_range) <= 1:
+        return ()
+    in_batch = range(len(produce.records)) if job.batch is None else job.places
+    # Each part has its own id. After a merge, two can meet in one segment, whose primary would
+    # otherwise take the second for a repeat of the first.
+    return tuple(
+        replace(
+            job,
+            request=job.request.part_for(range_id),
+            operation=Produce(produce.topic, tuple(produce.records[place] for place in places)),
+            closing=None,
+            batch=job.request if job.batch is None else job.batch,
+            places=tuple(in_batch[place] for place in places),
+        )
+        for range_id, places in by_range.items()
+    )
 
 
 def proceed(job: Job, produce: Produce, view: Topic, suspects: frozenset[Broker]) -> Wait | Result:
@@ -51,7 +80,7 @@ def _follow_up(job: Job, produce: Produce, sent_to: Segment, view: Topic) -> Wai
         return Unavailable()
     segment = view.segment(sent_to.id)
     if segment is None:
-        # This view was overtaken by the one that showed the segment.
+        # This view answers an earlier question: it is too old for the segment, or leaves it out.
         return Wait(job)
     if segment.seal is not None:
         locate = Locate(job.request, segment)

@@ -21,6 +21,9 @@ from malachi_model.reference.target.messages import (
     Inventory,
     ListCopies,
     Locate,
+    PastEnd,
+    Present,
+    Probe,
     Read,
     Remove,
     Replicate,
@@ -36,7 +39,7 @@ from malachi_model.reference.target.messages import (
 from malachi_model.reference.target.values import Address, Disk, Segment, Settings, Span
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
 
 BLANK = -1
 """The id of a disk that is not formatted yet."""
@@ -74,18 +77,26 @@ class Lead:
     held: Map[Disk, int] = Map()
     """The highest end that each follower has confirmed."""
     waiters: tuple[Waiter, ...] = ()
+    sent: Map[Disk, int] = Map()
+    """The end of the records that are on their way to a follower, if any are."""
+    reminded: frozenset[Disk] = frozenset()
+    """The followers that a tick has asked for their ends, and that have not answered since."""
+    segment: Segment | None = None
+    """The head, for the reminders."""
 
 
 @dataclass(frozen=True, slots=True)
 class Store:
     """The state of a store."""
 
-    DURABLE: ClassVar[tuple[str, ...]] = ("disk", "copies")
+    DURABLE: ClassVar[tuple[str, ...]] = ("disk", "copies", "expired")
 
     settings: Settings = field(hash=False, repr=False)
     disk: Disk
     copies: Map[SegmentId, Copy] = Map()
     leads: Map[SegmentId, Lead] = Map()
+    expired: Map[RangeId, int] = Map()
+    """For each range, a number below which all segments have expired."""
 
 
 Stepped = tuple[Store, Sends]
@@ -97,15 +108,14 @@ def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Step
         case Delivery(sender, message):
             return _receive(store, sender, message)
         case Tick():
-            # A store repeats nothing by itself: whoever waits for it asks again.
-            return store, ()
+            return remind_followers(store)
         case Start(fresh_id):
             return start(store, fresh_id), ()
         case Damage(segment_id):
             return _discard(store, segment_id, Status.DAMAGED)
 
 
-def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noqa: C901, PLR0911, PLR0912 - one case for each message
+def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noqa: C901, PLR0911 - one case for each message
     match message:
         case Append():
             return append(store, sender, message)
@@ -125,14 +135,12 @@ def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noq
             return store, read(store, sender, message)
         case Locate():
             return store, locate(store, sender, message)
-        case ListCopies():
-            return store, (Send(sender, inventory(store)),)
+        case ListCopies(request):
+            return store, (Send(sender, replace(inventory(store), request=request)),)
         case Remove():
             return remove(store, message)
-        case CheckDisk(listed):
-            if listed == store.disk:
-                return store, ()
-            return store, (Send(sender, Formatted(listed, store.disk)),)
+        case CheckDisk() | Probe():
+            return store, show_disk(store, sender, message)
 
 
 def start(store: Store, fresh_id: int) -> Store:
@@ -149,6 +157,16 @@ def start(store: Store, fresh_id: int) -> Store:
         if copy.status is Status.OPEN
     }
     return replace(store, copies=store.copies.update(fenced))
+
+
+def show_disk(store: Store, vnode: Address, message: CheckDisk | Probe) -> Sends:
+    """[TGT-24, TGT-55] Tell a vnode if the disk that it names is gone, or else answer its probe."""
+    if message.disk != store.disk:
+        # No fence will ask this disk, so it must not vote for a head in the name of the lost one.
+        return (Send(vnode, Formatted(message.disk, store.disk)),)
+    if isinstance(message, Probe):
+        return (Send(vnode, Present(store.disk, message.proposal)),)
+    return ()
 
 
 # Writing.
@@ -181,22 +199,45 @@ def append(store: Store, frontend: Address, message: Append) -> Stepped:
         copy = _extended(copy, Span(offset, message.records, (request,) * count))
         waiter = Waiter(frontend, Stored(request, segment.id, offset), offset + count)
 
-    lead = store.leads.get(segment.id, Lead())
+    lead = store.leads.get(segment.id, Lead(segment=segment))
     if waiter not in lead.waiters:
         lead = replace(lead, waiters=(*lead.waiters, waiter))
+    lead, tails = feed_followers(segment, copy, lead)
     store, answers = _answer_waiters(_with_copy(store, segment.id, copy), segment, lead)
-    return store, _unconfirmed_tails(segment, copy, lead) + answers
+    return store, tails + answers
 
 
-def _unconfirmed_tails(segment: Segment, copy: Copy, lead: Lead) -> Sends:
+def feed_followers(segment: Segment, copy: Copy, lead: Lead) -> tuple[Lead, Sends]:
     """[TGT-6] Send each follower all that it has not confirmed, so that no gap can arise."""
     sends = []
     for follower in segment.replicas[1:]:
         held = lead.held.get(follower, segment.start)
-        if held < copy.span.end:
+        # While records are on their way, later ones wait. Otherwise each batch would send all
+        # unconfirmed ones again, and to a dead follower the whole segment.
+        if follower not in lead.sent and held < copy.span.end:
             tail = copy.span.between(held, copy.span.end)
             sends.append(Send(follower.broker, Replicate(segment, tail)))
-    return tuple(sends)
+            lead = replace(lead, sent=lead.sent.set(follower, tail.end))
+    return lead, tuple(sends)
+
+
+def remind_followers(store: Store) -> Stepped:
+    """[TGT-52] Ask each follower that owes a confirmation for its end, by an empty `Replicate`.
+
+    The records themselves go again only when it answers, since it may be dead or its link slow.
+    """
+    sends = []
+    for segment_id in sorted(store.leads):
+        lead = store.leads[segment_id]
+        if lead.segment is None or not lead.sent:
+            continue
+        for follower in lead.segment.replicas[1:]:
+            if follower in lead.sent:
+                nothing = Span(lead.held.get(follower, lead.segment.start))
+                sends.append(Send(follower.broker, Replicate(lead.segment, nothing)))
+        lead = replace(lead, reminded=frozenset(lead.sent))
+        store = replace(store, leads=store.leads.set(segment_id, lead))
+    return store, tuple(sends)
 
 
 def replicate(store: Store, message: Replicate) -> Stepped:
@@ -218,14 +259,20 @@ def replicate(store: Store, message: Replicate) -> Stepped:
 
 def count_follower(store: Store, message: Holds) -> Stepped:
     """[TGT-8] As the primary, note what a follower has, and acknowledge what a majority now has."""
-    segment = message.segment
+    segment, follower = message.segment, message.disk
     lead = store.leads.get(segment.id)
     if lead is None:
         # The copy was fenced or lost while the confirmation was under way.
         return store, ()
     # Confirmations overtake each other. If an end fell, a read could miss an acknowledged record.
-    end = max(message.end, lead.held.get(message.disk, segment.start))
-    return _answer_waiters(store, segment, replace(lead, held=lead.held.set(message.disk, end)))
+    end = max(message.end, lead.held.get(follower, segment.start))
+    lead = replace(lead, held=lead.held.set(follower, end))
+    if follower in lead.sent and (end >= lead.sent[follower] or follower in lead.reminded):
+        # The records have arrived, or the answer to a reminder shows that they were lost.
+        lead = replace(lead, sent=lead.sent.delete(follower), reminded=lead.reminded - {follower})
+    lead, tails = feed_followers(segment, _copy_of(store, segment), lead)
+    store, answers = _answer_waiters(store, segment, lead)
+    return store, tails + answers
 
 
 def _answer_waiters(store: Store, segment: Segment, lead: Lead) -> Stepped:
@@ -290,6 +337,9 @@ def heal(store: Store, message: Tail) -> Stepped:
     if copy.span.end < message.span.start:
         # The copy was lost or removed after the coordinator had seen how long it was.
         return store, ()
+    if _has_expired(store, segment.id):
+        # The tail is late. An order to remove this copy would be taken for a repeated one.
+        return store, ()
     # The number keeps the sweep away until the vnode has decided the move: see `remove`. It never
     # falls, because a late tail of an earlier move would expose the copy again.
     move = max(copy.move, segment.moves + 1)
@@ -309,11 +359,27 @@ def inventory(store: Store) -> Inventory:
 
 def remove(store: Store, message: Remove) -> Stepped:
     """[TGT-13] Delete a copy, unless it was healed for a move that the sender had not seen."""
+    if message.moves is None:
+        return forget_expired(store, message.segment_id)
     copy = store.copies.get(message.segment_id)
-    if copy is not None and message.moves is not None and copy.move > message.moves:
+    if copy is not None and copy.move > message.moves:
         # The order is older than the copy. The vnode may list this disk by now, or soon.
         return store, ()
     return _discard(store, message.segment_id, Status.REMOVED)
+
+
+def forget_expired(store: Store, last: SegmentId) -> Stepped:
+    """[TGT-53] Delete the copies of a range up to an expired one, and keep one number for all."""
+    if _has_expired(store, last):
+        # The order is late. If the number fell, a late batch could begin a new copy.
+        return store, ()
+    store = replace(store, expired=store.expired.set(last.range_id, last.seq + 1))
+    sends: Sends = ()
+    for segment_id in sorted(each for each in store.copies if _has_expired(store, each)):
+        store, dismissed = _discard(store, segment_id, Status.REMOVED)
+        store = replace(store, copies=store.copies.delete(segment_id))
+        sends += dismissed
+    return store, sends
 
 
 def _discard(store: Store, segment_id: SegmentId, status: Status) -> Stepped:
@@ -344,7 +410,7 @@ def _close(store: Store, segment_id: SegmentId, copy: Copy) -> Stepped:
 
 
 def read(store: Store, frontend: Address, message: Read) -> Sends:
-    """[TGT-15] Serve records that can no longer be sealed out of the segment."""
+    """[TGT-15, TGT-62] Serve records that can no longer be sealed out of the segment."""
     request, segment = message.request, message.segment
     copy = _copy_of(store, segment)
     if segment.seal is not None:
@@ -356,6 +422,9 @@ def read(store: Store, frontend: Address, message: Read) -> Sends:
     elif segment.primary == store.disk and copy.status is Status.OPEN:
         # A record that only a minority has may still be left out by a failover.
         limit = committed_end(segment, copy, store.leads.get(segment.id, Lead()))
+        if message.start > limit:
+            # An empty answer would mean "caught up", and the cursor would pass later records.
+            return (Send(frontend, PastEnd(request, segment.id)),)
     else:
         # It no longer knows what is acknowledged, so an empty answer could hide records.
         return (Send(frontend, Closed(request, segment.id)),)
@@ -383,7 +452,15 @@ def locate(store: Store, frontend: Address, message: Locate) -> Sends:
 def _copy_of(store: Store, segment: Segment) -> Copy:
     """Return the copy of a segment. A disk that has never had one has an empty, open copy."""
     copy = store.copies.get(segment.id)
-    return Copy(Span(segment.start)) if copy is None else copy
+    if copy is not None:
+        return copy
+    # It may have fenced an expired segment. If it seemed open, it could confirm a late batch.
+    status = Status.REMOVED if _has_expired(store, segment.id) else Status.OPEN
+    return Copy(Span(segment.start), status=status)
+
+
+def _has_expired(store: Store, segment_id: SegmentId) -> bool:
+    return segment_id.seq < store.expired.get(segment_id.range_id, 0)
 
 
 def _extended(copy: Copy, span: Span) -> Copy:

@@ -1,5 +1,6 @@
 """The nouns of the target protocol: disks, records, segments, topics and settings."""
 
+from bisect import bisect_right
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -8,6 +9,7 @@ from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,
@@ -24,12 +26,19 @@ from malachi_model.spec.vocabulary import (
 Address = str
 """The name of a node or of a client. A store has the name of its broker."""
 
+PART_MARK = "#"
+"""No client has it in its name. A frontend uses it to name the parts of a batch."""
+
 
 class RequestId(NamedTuple):
     """A request of a client. A client has one request at a time, and numbers them upward."""
 
     client: Address
     number: int
+
+    def part_for(self, range_id: RangeId) -> "RequestId":
+        """Return the id of those records of this request's batch that belong to one range."""
+        return RequestId(f"{self.client}{PART_MARK}{range_id.seq}", self.number)
 
 
 class Disk(NamedTuple):
@@ -114,8 +123,15 @@ class Log:
     start: int = 0
     """The first offset that has not expired."""
     segments: tuple[Segment, ...] = ()
-    """Oldest first, without gaps. Only the last one can lack a seal."""
+    """Oldest first. Only the last one can lack a seal, and only a brief view has gaps."""
     next_seq: int = 0
+    omitted: int = 0
+    """How many listed segments a brief view leaves out. It never leaves out the last."""
+
+    @property
+    def first_seq(self) -> int:
+        """The number of the first segment that has not expired."""
+        return self.next_seq - len(self.segments) - self.omitted
 
     @property
     def head(self) -> Segment | None:
@@ -127,10 +143,18 @@ class Log:
     @property
     def edge(self) -> int:
         """The offset at which the sealed segments end."""
-        for segment in reversed(self.segments):
-            if segment.seal is not None:
-                return segment.seal.end
-        return self.start
+        if not self.segments:
+            return self.start
+        last = self.segments[-1]
+        return last.start if last.seal is None else last.seal.end
+
+    def segment_at(self, offset: int) -> Segment | None:
+        """Return the segment that has an offset or will have it, or None if none is shown."""
+        count = bisect_right(self.segments, offset, key=lambda segment: segment.start)
+        if count == 0:
+            return None
+        segment = self.segments[count - 1]
+        return segment if segment.seal is None or offset < segment.seal.end else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,9 +186,13 @@ class Topic:
                 return range_id
         return None
 
+    def sources_of(self, range_id: RangeId) -> tuple[RangeId, ...]:
+        """Return the ranges that hold a range's records: its ancestors, and then itself."""
+        return (*self.metadata.ranges[range_id].parents, range_id)
+
     def head_before(self, range_id: RangeId) -> Segment | None:
         """Return the head that a range's next segment has to wait for: its own or an ancestor's."""
-        for source in (*self.metadata.ranges[range_id].parents, range_id):
+        for source in self.sources_of(range_id):
             if (head := self.logs[source].head) is not None:
                 return head
         return None
@@ -178,15 +206,17 @@ class Topic:
         return None
 
     def segment(self, segment_id: SegmentId) -> Segment | None:
-        """Return a segment, or None if it is not listed."""
+        """Return a segment, or None if it is not listed, or if a brief view leaves it out."""
         log = self.logs.get(segment_id.range_id, Log())
-        place = segment_id.seq - (log.next_seq - len(log.segments))
+        if log.omitted > 0:
+            return next((each for each in log.segments if each.id == segment_id), None)
+        place = segment_id.seq - log.first_seq
         return log.segments[place] if 0 <= place < len(log.segments) else None
 
     def has_expired(self, segment_id: SegmentId) -> bool:
         """Whether a segment was listed and is no more. A view that is too old to know says no."""
         log = self.logs.get(segment_id.range_id, Log())
-        return segment_id.seq < log.next_seq - len(log.segments)
+        return segment_id.seq < log.first_seq
 
 
 def owns(block: Range, key: bytes | None) -> bool:
@@ -214,7 +244,7 @@ class Settings:
     """What every node is told when the cluster is formed. It never changes."""
 
     first_disks: tuple[Disk, ...]
-    """One for each broker."""
+    """One for each broker that is there from the beginning."""
     replicas: int = 3
     attributes: Map[Broker, Attributes] = Map()
     tokens: Map[VnodeId, int] = Map({VnodeId("v1"): 0})
@@ -222,13 +252,19 @@ class Settings:
     first_ring: Ring = frozenset({VnodeId("v1")})
     policies: Map[PolicyName, Policy] = Map()
     default_policy: Policy = Policy()
-    """For a topic that is bound to no policy, or to a name that is not defined."""
+    """For a topic that is bound to no policy. It also places one whose policy is not defined."""
     segment_max_bytes: int = 64 * 1024
     segment_max_age_ms: int | None = None
     patience: int = 2
-    """After this many ticks without an answer from a primary, a frontend closes the segment."""
+    """After this many ticks of silence, a frontend closes a head, and a vnode drops a proposal."""
     timeout: int = 8
-    """After this many ticks, a frontend gives a request up."""
+    """After this many ticks without progress, a frontend gives a request up."""
+    grace: int = 8
+    """For this many ticks, the copies of a suspected broker stay where they are."""
+    healing_window: int = 4
+    """How many segments a coordinator has sent to one broker at a time, until some arrive."""
+    healing_patience: int = 4
+    """After this many ticks in which no segment has reached a broker, healing tries anew."""
 
     def __post_init__(self) -> None:
         if not 1 <= self.replicas <= len(self.first_disks):
@@ -238,10 +274,55 @@ class Settings:
             )
         if len(set(self.tokens.values())) < len(self.tokens):
             raise ValueError("two vnodes have the same token")
+        if self.grace < 0:
+            raise ValueError(f"grace is {self.grace}, and must be 0 or more")
+        if self.healing_window < 1 or self.healing_patience < 1:
+            raise ValueError("healing_window and healing_patience must be 1 or more")
 
     def policy_of(self, topic: Topic) -> Policy:
-        """Return the policy that applies to a topic."""
+        """Return the policy that places a topic's copies."""
         listed = topic.metadata.topics.get(topic.name)
         if listed is None or listed.policy is None:
             return self.default_policy
         return self.policies.get(listed.policy, self.default_policy)
+
+    def retention_of(self, topic: Topic) -> RetentionPolicy:
+        """[TGT-50] Return how long a topic's records stay."""
+        listed = topic.metadata.topics.get(topic.name)
+        if listed is not None and listed.policy is not None and listed.policy not in self.policies:
+            # The operator wanted something else than the default. A misspelt name deletes nothing.
+            return RetentionPolicy()
+        return self.policy_of(topic).retention
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """How the brokers have changed since the cluster was formed. Both fields only grow."""
+
+    added: Map[Disk, Attributes] = Map()
+    """The first disk and the attributes of each broker that has joined."""
+    retired: frozenset[Broker] = frozenset()
+    """The brokers that get no more copies, and whose copies move away."""
+
+    @property
+    def version(self) -> int:
+        """How many changes there were. One vnode makes them all, so the higher one is newer."""
+        return len(self.added) + len(self.retired)
+
+    def first_disks(self, settings: Settings) -> tuple[Disk, ...]:
+        """Return the first disk of each broker, also of the retired ones."""
+        return (*settings.first_disks, *sorted(self.added))
+
+    def in_service(self, settings: Settings) -> tuple[Broker, ...]:
+        """Return the brokers that are not retired."""
+        disks = self.first_disks(settings)
+        return tuple(disk.broker for disk in disks if disk.broker not in self.retired)
+
+    def applied_to(self, settings: Settings) -> Settings:
+        """Return settings for placement, which have the brokers that are in service now."""
+        if self.version == 0:
+            return settings
+        disks = [disk for disk in self.first_disks(settings) if disk.broker not in self.retired]
+        added = {disk.broker: attributes for disk, attributes in self.added.items()}
+        attributes = settings.attributes.update(added)
+        return replace(settings, first_disks=tuple(disks), attributes=attributes)

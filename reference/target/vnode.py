@@ -4,13 +4,17 @@ A step stands for one entry of the group's log, so its steps are linearizable, r
 `topics` has the changes to a topic. This module says who may ask for them, and how a vnode splits.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from malachi_model.reference.target import topics
+from malachi_model.reference.target import brokers, topics, views
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.messages import (
     AddVnode,
+    Audit,
+    Audited,
+    BrokerChange,
     CheckDisk,
     Commit,
     Committed,
@@ -24,10 +28,13 @@ from malachi_model.reference.target.messages import (
     Handover,
     Joined,
     ListTopics,
+    Members,
     Moved,
     MoveReplica,
     OpenSegment,
     Operate,
+    Present,
+    Probe,
     RecordSeal,
     Result,
     Routed,
@@ -37,18 +44,57 @@ from malachi_model.reference.target.messages import (
     View,
 )
 from malachi_model.reference.target.ring import owner_of, subject_of
-from malachi_model.reference.target.values import Address, Disk, RequestId, Ring, Settings, Topic
+from malachi_model.reference.target.values import (
+    Address,
+    Disk,
+    Membership,
+    RequestId,
+    Ring,
+    Segment,
+    Settings,
+    Topic,
+)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import NoSuchRange, Ok, Refusal
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, TopicName, VnodeId
+from malachi_model.spec.vocabulary import Broker, RangeId, TopicName, VnodeId
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """A head that takes no records yet. No view shows it, so the vnode may still drop it."""
+
+    number: int
+    head: Segment
+    key: bytes | None
+    suspects: frozenset[Broker]
+    """The key and the suspects for which the head was chosen."""
+    present: frozenset[Disk] = frozenset()
+    """Those of its disks that have answered."""
+    waiting: frozenset[tuple[Address, RequestId]] = frozenset()
+    """The requests that want this head, with their frontends."""
+    ticks: int = 0
+
+    @property
+    def silent(self) -> list[Disk]:
+        """Those of its disks that have not answered."""
+        return [disk for disk in self.head.replicas if disk not in self.present]
 
 
 @dataclass(frozen=True, slots=True)
 class Vnode:
     """The state of a vnode."""
 
-    DURABLE: ClassVar[tuple[str, ...]] = ("name", "ring", "disks", "entries", "handovers")
+    DURABLE: ClassVar[tuple[str, ...]] = (
+        "name",
+        "ring",
+        "disks",
+        "entries",
+        "handovers",
+        "membership",
+        "decided",
+        "next_proposal",
+    )
 
     settings: Settings = field(hash=False, repr=False)
     name: VnodeId
@@ -61,6 +107,14 @@ class Vnode:
     """Those that the new vnode has not confirmed yet."""
     early: frozenset[tuple[Address, RequestId]] = frozenset()
     """The requests that arrived before this vnode's own handover, with their frontends."""
+    membership: Membership = Membership()  # noqa: RUF009 - it is frozen
+    decided: Map[Address, tuple[int, Result]] = Map()
+    """For each client, the number and the result of its latest change of the brokers."""
+    absences: brokers.Absences = Map()
+    proposals: Map[RangeId, Proposal] = Map()
+    next_proposal: int = 0
+    avoided: frozenset[Broker] = frozenset()
+    """The brokers whose silence made it drop a proposal at its last tick."""
 
 
 Stepped = tuple[Vnode, Sends]
@@ -81,19 +135,35 @@ def step(vnode: Vnode, event: Delivery[ToVnode] | Tick | Start) -> Stepped:
         case Delivery(sender, message, now):
             return _receive(vnode, sender, message, now)
         case Tick():
-            checks = [Send(broker, CheckDisk(disk)) for broker, disk in sorted(vnode.disks.items())]
-            repeats = [Send(name, vnode.handovers[name]) for name in sorted(vnode.handovers)]
-            return vnode, (*checks, *repeats)
+            return tick(vnode)
         case Start():
             return vnode, ()
 
 
-def _receive(vnode: Vnode, sender: Address, message: ToVnode, now: int) -> Stepped:
+def tick(vnode: Vnode) -> Stepped:
+    """[TGT-24, TGT-33, TGT-59] Ask for the disks, and repeat what other vnodes have to know."""
+    checks = [
+        Send(broker, CheckDisk(disk))
+        for broker, disk in sorted(vnode.disks.items())
+        if broker not in vnode.membership.retired
+    ]
+    repeats = [Send(name, vnode.handovers[name]) for name in sorted(vnode.handovers)]
+    vnode, dropped = drop_unanswered(vnode)
+    return vnode, (*checks, *repeats, *_tell_members(vnode, vnode.ring - {vnode.name}), *dropped)
+
+
+def _receive(vnode: Vnode, sender: Address, message: ToVnode, now: int) -> Stepped:  # noqa: PLR0911 - one case for each message
     match message:
-        case ListTopics(ring):
-            return vnode, list_topics(vnode, sender, ring)
+        case ListTopics():
+            return hear_coordinator(vnode, sender, message)
         case Formatted():
-            return note_disk(vnode, message), ()
+            return drop_outdated(note_disk(vnode, message))
+        case Present():
+            return count_present(vnode, message, now)
+        case Members(membership):
+            return note_members(vnode, membership)
+        case Audit(request):
+            return vnode, audit(vnode, sender, request)
         case Handover():
             return join(vnode, sender, message)
         case Joined():
@@ -118,8 +188,13 @@ def serve(vnode: Vnode, sender: Address, message: Routed, now: int) -> Stepped:
     if isinstance(subject, AddVnode):
         assert request is not None
         return split(vnode, sender, request, subject.vnode)
+    if isinstance(subject, BrokerChange):
+        assert request is not None
+        return change_brokers(vnode, sender, request, subject)
+    if isinstance(message, OpenSegment):
+        return propose(vnode, sender, message, now)
 
-    before = vnode.entries.get(subject, Entry(Topic(subject)))
+    before = _entry_of(vnode, subject)
     entry, reply = _decide(vnode, before, message, now)
     if entry != before:
         vnode = replace(vnode, entries=vnode.entries.set(subject, entry))
@@ -127,30 +202,145 @@ def serve(vnode: Vnode, sender: Address, message: Routed, now: int) -> Stepped:
     return vnode, (() if reply is None else (Send(sender, reply),)) + checks
 
 
-def _decide(vnode: Vnode, entry: Entry, message: Routed, now: int) -> Answered:  # noqa: PLR0911 - one case for each message
+def _decide(  # noqa: PLR0911 - one case for each message
+    vnode: Vnode,
+    entry: Entry,
+    message: Fetch | RecordSeal | MoveReplica | Expire | Operate | Forward,
+    now: int,
+) -> Answered:
     topic = entry.topic
     match message:
         case Fetch(request):
-            return entry, View(request, topic)
-        case OpenSegment(request, _, key, suspects):
-            opened = topics.open_segment(vnode.settings, vnode.disks, topic, key, suspects, now)
-            if isinstance(opened, Refusal):
-                return entry, Decided(request, opened)
-            return replace(entry, topic=opened), View(request, opened)
-        case RecordSeal(request):
+            return entry, View(request, views.fetched(topic, message))
+        case RecordSeal(request, segment_id):
             sealed = topics.record_seal(topic, message, now)
-            return replace(entry, topic=sealed), None if request is None else View(request, sealed)
+            entry = replace(entry, topic=sealed)
+            if request is None:
+                return entry, None
+            return entry, View(request, views.brief(sealed, sealed.segment(segment_id)))
         case MoveReplica():
+            if not may_list(vnode, message.new):
+                return entry, None
             return replace(entry, topic=topics.move_replica(topic, message)), None
         case Expire(segment_id):
             return replace(entry, topic=topics.expire(topic, segment_id)), None
         case Operate():
             return operate(entry, message)
-        case Forward(request, operation):
-            assert not isinstance(operation, AddVnode)
-            if isinstance(operation, Commit):
-                return commit(entry, request, operation)
-            return entry, Decided(request, committed(entry, operation))
+        case Forward(request, Commit() as operation):
+            return commit(entry, request, operation)
+        case _:
+            assert isinstance(message.operation, GetCommitted)
+            return entry, Decided(message.request, committed(entry, message.operation))
+
+
+def _entry_of(vnode: Vnode, name: TopicName) -> Entry:
+    return vnode.entries.get(name, Entry(Topic(name)))
+
+
+# Opening a head.
+
+
+def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> Stepped:
+    """[TGT-54] Choose a head for a key, and ask its disks whether they are there.
+
+    A head that opened on a majority of lost disks could never be fenced, and nobody could tell that
+    it has no records. Its range would take none for ever.
+    """
+    request, key = message.request, message.key
+    topic = _entry_of(vnode, message.topic).topic
+    suspects = message.suspects | vnode.avoided
+    settings = vnode.membership.applied_to(vnode.settings)
+    opened = topics.open_segment(settings, vnode.disks, topic, key, suspects, now)
+    if isinstance(opened, Refusal):
+        return vnode, (Send(frontend, Decided(request, opened)),)
+    head = _new_head(topic, opened, key)
+    if head is None:
+        return vnode, (Send(frontend, View(request, views.brief(topic))),)
+
+    # An earlier proposal stays, or frontends with different suspects could replace it for ever.
+    proposal = vnode.proposals.get(head.id.range_id)
+    if proposal is None:
+        proposal = Proposal(vnode.next_proposal, head, key, suspects)
+        vnode = replace(vnode, next_proposal=vnode.next_proposal + 1)
+    proposal = replace(proposal, waiting=proposal.waiting | {(frontend, request)})
+    probes = tuple(Send(disk.broker, Probe(disk, proposal.number)) for disk in proposal.silent)
+    return _with_proposal(vnode, proposal), probes
+
+
+def count_present(vnode: Vnode, message: Present, now: int) -> Stepped:
+    """[TGT-55] Note that a disk of a proposed head is there, and open the head at a majority."""
+    for proposal in vnode.proposals.values():
+        # An answer to an earlier proposal does not count. The disk may have been lost between the
+        # two, when no segment listed it.
+        if proposal.number == message.proposal:
+            heard = replace(proposal, present=proposal.present | {message.disk})
+            if len(heard.present) < heard.head.majority:
+                return _with_proposal(vnode, heard), ()
+            return open_head(vnode, heard, now)
+    return vnode, ()
+
+
+def open_head(vnode: Vnode, proposal: Proposal, now: int) -> Stepped:
+    """[TGT-55] Add a proposed head to its log, if the vnode would still choose it."""
+    range_id, key = proposal.head.id.range_id, proposal.key
+    entry = _entry_of(vnode, range_id.topic)
+    settings = vnode.membership.applied_to(vnode.settings)
+    opened = topics.open_segment(settings, vnode.disks, entry.topic, key, proposal.suspects, now)
+    head = replace(proposal.head, opened_at=now)
+    if isinstance(opened, Refusal) or _new_head(entry.topic, opened, key) != head:
+        # Since the proposal, the range was retired, or the policy or the brokers have changed, or
+        # the topic has moved to another vnode.
+        return _drop(vnode, [proposal])
+    entries = vnode.entries.set(range_id.topic, replace(entry, topic=opened))
+    view = views.brief(opened)
+    answers = [
+        Send(frontend, View(request, view)) for frontend, request in sorted(proposal.waiting)
+    ]
+    return replace(vnode, entries=entries, proposals=vnode.proposals.delete(range_id)), tuple(
+        answers
+    )
+
+
+def drop_unanswered(vnode: Vnode) -> Stepped:
+    """[TGT-56] Count a tick for each proposal, and drop those that have waited too long."""
+    for proposal in vnode.proposals.values():
+        vnode = _with_proposal(vnode, replace(proposal, ticks=proposal.ticks + 1))
+    late = [each for each in vnode.proposals.values() if each.ticks >= vnode.settings.patience]
+    # Perhaps no frontend suspects these brokers. The next proposal would then have them again.
+    avoided = frozenset(disk.broker for proposal in late for disk in proposal.silent)
+    return _drop(replace(vnode, avoided=avoided), late)
+
+
+def drop_outdated(vnode: Vnode) -> Stepped:
+    """[TGT-56] Drop each proposal that has a lost disk or a retired broker."""
+    outdated = [
+        proposal
+        for proposal in vnode.proposals.values()
+        if not all(may_list(vnode, disk) for disk in proposal.head.replicas)
+    ]
+    return _drop(vnode, outdated)
+
+
+def _drop(vnode: Vnode, proposals: Iterable[Proposal]) -> Stepped:
+    """Forget some proposals, and let the requests that wait for them ask again."""
+    waiting: list[tuple[Address, RequestId]] = []
+    for proposal in proposals:
+        vnode = replace(vnode, proposals=vnode.proposals.delete(proposal.head.id.range_id))
+        waiting += proposal.waiting
+    again = [Send(frontend, Moved(request, vnode.ring)) for frontend, request in sorted(waiting)]
+    return vnode, tuple(again)
+
+
+def _new_head(before: Topic, opened: Topic, key: bytes | None) -> Segment | None:
+    """Return the head that an opening has given the range of a key, if it has given it one."""
+    range_id = opened.range_for(key)
+    if range_id is None or opened.logs[range_id].head == before.logs[range_id].head:
+        return None
+    return opened.logs[range_id].head
+
+
+def _with_proposal(vnode: Vnode, proposal: Proposal) -> Vnode:
+    return replace(vnode, proposals=vnode.proposals.set(proposal.head.id.range_id, proposal))
 
 
 # Commands and commits.
@@ -220,10 +410,25 @@ def _recall(entry: Entry, request: RequestId) -> Decided | None:
 # What coordinators and stores ask and tell.
 
 
+def hear_coordinator(vnode: Vnode, coordinator: Address, message: ListTopics) -> Stepped:
+    """[TGT-24, TGT-60] Note whom a coordinator suspects, check its new disks, and answer it."""
+    absences = brokers.count_absences(vnode.settings, vnode.absences, coordinator, message.suspects)
+    vnode = replace(vnode, absences=absences)
+    # The coordinator's inventory may be of a disk that has been lost since, so the store is asked.
+    checks = tuple(
+        Send(disk.broker, CheckDisk(vnode.disks[disk.broker]))
+        for disk in sorted(message.new_disks)
+        if vnode.disks.get(disk.broker, disk) != disk
+    )
+    return vnode, list_topics(vnode, coordinator, message.ring) + checks
+
+
 def list_topics(vnode: Vnode, coordinator: Address, ring: Ring) -> Sends:
     """[TGT-21] Send a view of each topic, and the ring if the coordinator lacks a vnode."""
     topics_here = [vnode.entries[name].topic for name in sorted(vnode.entries)]
-    sends = [Send(coordinator, View(None, topic)) for topic in topics_here]
+    spared = brokers.spared(vnode.settings, vnode.membership, vnode.absences, coordinator)
+    sends = [Send(coordinator, View(None, topic, spared)) for topic in topics_here]
+    sends += _tell_members(vnode, [coordinator])
     if not vnode.ring <= ring:
         sends.append(Send(coordinator, Moved(None, vnode.ring)))
     return tuple(sends)
@@ -247,6 +452,70 @@ def note_disk(vnode: Vnode, message: Formatted) -> Vnode:
     return replace(vnode, disks=vnode.disks.set(message.new.broker, message.new))
 
 
+def may_list(vnode: Vnode, disk: Disk) -> bool:
+    """[TGT-26, TGT-56] Whether a disk is the last known one of a broker that is in service.
+
+    An operator who was told that healing has finished takes the next disk away. A late move must
+    not list a disk that was lost before that.
+    """
+    return vnode.disks.get(disk.broker) == disk and disk.broker not in vnode.membership.retired
+
+
+# Brokers that join and retire.
+
+
+def change_brokers(
+    vnode: Vnode, frontend: Address, request: RequestId, change: BrokerChange
+) -> Stepped:
+    """[TGT-58] Decide a change of the brokers once, and tell the other vnodes."""
+    latest = vnode.decided.get(request.client)
+    if latest is not None and request.number <= latest[0]:
+        # A repeated message must not succeed after the client was told no.
+        is_awaited = request.number == latest[0]
+        return vnode, (Send(frontend, Decided(request, latest[1])),) if is_awaited else ()
+    changed = brokers.apply(vnode.settings, vnode.membership, change)
+    result = changed if isinstance(changed, Refusal) else Ok()
+    vnode = replace(vnode, decided=vnode.decided.set(request.client, (request.number, result)))
+    answer = Send(frontend, Decided(request, result))
+    if isinstance(changed, Refusal):
+        return vnode, (answer,)
+    vnode, sends = note_members(vnode, changed)
+    return vnode, (answer, *sends)
+
+
+def note_members(vnode: Vnode, membership: Membership) -> Stepped:
+    """[TGT-59] Take a newer membership, and pass it on to the vnodes that this one knows."""
+    if not vnode.ring or membership.version <= vnode.membership.version:
+        # A late message would bring a retired broker back.
+        return vnode, ()
+    new = {disk.broker: disk for disk in membership.added if disk.broker not in vnode.disks}
+    vnode = replace(vnode, membership=membership, disks=vnode.disks.update(new))
+    vnode, dropped = drop_outdated(vnode)
+    return vnode, _tell_members(vnode, vnode.ring - {vnode.name}) + dropped
+
+
+def _tell_members(vnode: Vnode, nodes: Iterable[Address]) -> Sends:
+    if vnode.membership.version == 0:
+        return ()
+    return tuple(Send(node, Members(vnode.membership)) for node in sorted(nodes))
+
+
+def audit(vnode: Vnode, frontend: Address, request: RequestId) -> Sends:
+    """[TGT-64] Report all segments, and the disks and brokers that new ones can get."""
+    if not vnode.ring:
+        # Its topics are on their way. An answer now would hide their segments.
+        return ()
+    segments: list[Segment] = []
+    for name in sorted(vnode.entries):
+        logs = vnode.entries[name].topic.logs
+        for range_id in sorted(logs):
+            segments += logs[range_id].segments
+    report = Audited(
+        request, vnode.name, vnode.ring, vnode.membership, vnode.disks, tuple(segments)
+    )
+    return (Send(frontend, report),)
+
+
 # A split of a vnode.
 
 
@@ -266,7 +535,7 @@ def split(vnode: Vnode, frontend: Address, request: RequestId, new: VnodeId) -> 
         if owner_of(vnode.settings, ring, name) == new
     )
     staying = Map(pair for pair in vnode.entries.items() if pair[0] not in leaving)
-    handover = Handover(ring, vnode.disks, leaving)
+    handover = Handover(ring, vnode.disks, leaving, vnode.membership)
     vnode = replace(vnode, ring=ring, entries=staying, handovers=vnode.handovers.set(new, handover))
     return vnode, (Send(new, handover), Send(frontend, Moved(request, ring)))
 
@@ -279,5 +548,12 @@ def join(vnode: Vnode, source: Address, handover: Handover) -> Stepped:
         return vnode, (confirmation,)
     ring = handover.ring
     again = [Send(frontend, Moved(request, ring)) for frontend, request in sorted(vnode.early)]
-    joined = Vnode(vnode.settings, vnode.name, ring, handover.disks, handover.entries)
+    joined = Vnode(
+        vnode.settings,
+        vnode.name,
+        ring,
+        handover.disks,
+        handover.entries,
+        membership=handover.membership,
+    )
     return joined, (confirmation, *again)
