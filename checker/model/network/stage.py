@@ -71,15 +71,26 @@ def batch(value: str, key: bytes | None = b"k") -> Produce:
     return Produce(TOPIC, (Record(key, value.encode()),))
 
 
-def small_layout(brokers: int = 3, racks: str = "", bits: int = 4, **settings: Any) -> Layout:  # noqa: ANN401 - fields of `Settings`
-    """Return a cluster with two frontends, two coordinators and the topic t."""
-    names = [Broker(f"b{number + 1}") for number in range(brokers)]
+def small_layout(
+    brokers: int = 3,
+    racks: str = "",
+    bits: int = 4,
+    *,
+    newcomers: int = 0,
+    grace: int = 0,
+    **settings: Any,  # noqa: ANN401 - fields of `Settings`
+) -> Layout:
+    """Return a cluster with two frontends, two coordinators and the topic t.
+
+    The newcomers are numbered after the brokers. Without a grace period, races are shorter.
+    """
+    names = [Broker(f"b{number + 1}") for number in range(brokers + newcomers)]
     attributes = Map[Broker, Attributes](
-        (name, Map(rack=rack)) for name, rack in zip(names, racks, strict=False)
+        (name, Map(rack=rack)) for name, rack in zip(names[:brokers], racks, strict=False)
     )
     disks = tuple(Disk(name, 0) for name in names)
-    told = Settings(disks, attributes=attributes, tokens=TOKENS, **settings)
-    return Layout(told, ("f1", "f2"), ("c1", "c2"), (OldTopic(TOPIC, bits),))
+    told = Settings(disks[:brokers], attributes=attributes, tokens=TOKENS, grace=grace, **settings)
+    return Layout(told, ("f1", "f2"), ("c1", "c2"), (OldTopic(TOPIC, bits),), disks[brokers:])
 
 
 class Stage:
@@ -121,11 +132,15 @@ class Stage:
         return self.truth.calls[request].result
 
     def ask(self, operation: Operation, at: Address = "f1", **fates: Unpack[Fates]) -> Result:
-        """Make a request, and let the frontend's timer fire until it answers."""
+        """Make a request, and wait for its answer. No coordinator or other frontend gets a tick."""
         request = self.begin(operation, at, **fates)
-        for _ in range(self.network.layout.settings.timeout):
+        layout = self.network.layout
+        # A primary repeats lost records at its tick, and a vnode drops a proposed head at its own.
+        timers = (*layout.brokers, *sorted(layout.settings.tokens))
+        running = [node for node in timers if node not in self.network.stopped]
+        for _ in range(layout.settings.timeout):
             if self.result(request) is None:
-                self.tick(at, **fates)
+                self.tick(at, *running, **fates)
         result = self.result(request)
         if result is None:
             raise StageError(f"{at} does not answer within its timeout")
