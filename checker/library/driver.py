@@ -18,9 +18,9 @@ from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import Operate, Operation, Response
-from malachi_model.reference.target.values import Address, RequestId, Topic
+from malachi_model.reference.target.values import Address, Membership, RequestId, Segment, Topic
 from malachi_model.reference.target.vnode import Vnode
-from malachi_model.spec.vocabulary import Broker, RangeId, VnodeId
+from malachi_model.spec.vocabulary import Broker, RangeId, TopicName, VnodeId
 
 TICK_MS = 100
 """How much time passes before each round of timers."""
@@ -137,6 +137,8 @@ class Driver:
     def settle(self) -> None:
         """Play rounds until no request is under way, and no disk or vnode changes any more."""
         self.deliver_all()
+        # A transfer that was lost is tried again only when a coordinator has waited for it.
+        quiet_rounds = QUIET_ROUNDS + self.network.layout.settings.healing_patience
         quiet = 0
         for _ in range(MOST_ROUNDS):
             before = self._lasting_state()
@@ -145,21 +147,37 @@ class Driver:
                 isinstance(it, Frontend) and it.jobs for it in self.network.nodes.values()
             )
             quiet = quiet + 1 if before == self._lasting_state() and not is_busy else 0
-            if quiet == QUIET_ROUNDS + self.network.layout.settings.healing_patience:
+            if quiet == quiet_rounds:
                 return
 
     def _lasting_state(self) -> list[object]:
         layout, nodes = self.network.layout, self.network.nodes
         return [nodes[name] for name in (*layout.brokers, *layout.settings.tokens)]
 
+    def _vnodes(self) -> list[Vnode]:
+        return [node for node in self.network.nodes.values() if isinstance(node, Vnode)]
+
+    def membership(self) -> Membership:
+        """Return the newest membership that a vnode has."""
+        return max((vnode.membership for vnode in self._vnodes()), key=lambda each: each.version)
+
+    def proposed_heads(self, topic: TopicName) -> list[Segment]:
+        """Return the heads that a topic's vnode has proposed, and has not opened or dropped."""
+        return [
+            vnode.proposals[range_id].head
+            for vnode in self._vnodes()
+            for range_id in sorted(vnode.proposals)
+            if range_id.topic == topic and topic in vnode.entries
+        ]
+
     def joined_vnodes(self) -> frozenset[VnodeId]:
         """Return the vnodes that are on the ring of any vnode. The others are spare."""
-        vnodes = [node for node in self.network.nodes.values() if isinstance(node, Vnode)]
+        vnodes = self._vnodes()
         return frozenset(name for vnode in vnodes for name in vnode.ring)
 
     def topics(self) -> list[Topic]:
         """Return what the vnodes list, by name. A topic in a handover is with its old vnode."""
-        vnodes = [node for node in self.network.nodes.values() if isinstance(node, Vnode)]
+        vnodes = self._vnodes()
         handed = [it.entries for vnode in vnodes for it in vnode.handovers.values()]
         found = {
             name: entry.topic

@@ -4,6 +4,7 @@ from dataclasses import astuple, dataclass
 
 from malachi_model.checker.model.network.wording import operation_text, result_text
 from malachi_model.reference.target.messages import (
+    CheckHealth,
     Consume,
     Describe,
     GetCommitted,
@@ -13,7 +14,7 @@ from malachi_model.reference.target.messages import (
 )
 from malachi_model.spec.replies import Refusal
 
-READS_OF_CLUSTER = (Consume, Describe, GetCommitted)
+READS_OF_CLUSTER = (Consume, Describe, GetCommitted, CheckHealth)
 READS_OF_BROKER = ("read", "read_consume", "stream_history", "read_history", "topic_policy_name")
 
 
