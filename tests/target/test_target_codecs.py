@@ -18,6 +18,7 @@ from malachi_model.checker.model.network.nodes import Event, Layout
 from malachi_model.reference.target.messages import Holds, Message, Operation, Result, Send
 from malachi_model.reference.target.values import Disk, Segment, Settings
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 ATOMS = {
@@ -34,10 +35,12 @@ KINDS = [
 UNION_OF = {each: union for union in codecs.UNIONS for each in alternatives(union)}
 
 
-def draw(dice, kind):  # noqa: PLR0911
+def draw(dice, kind):  # noqa: C901, PLR0911
     """Draw any value of a type."""
     origin, args = get_origin(kind), get_args(kind)
     some = range(dice.choice((0, 1, 1, 2)))
+    if kind is Refusal:
+        kind = dice.choice(codecs.REFUSALS)
     if kind in ATOMS:
         return dice.choice(ATOMS[kind])
     if isinstance(kind, NewType):
@@ -55,6 +58,9 @@ def draw(dice, kind):  # noqa: PLR0911
     values = {name: draw(dice, each) for name, each in codecs.field_types(kind).items()}
     if kind is Settings:
         values |= {"first_disks": (draw(dice, Disk),), "replicas": 1, "tokens": Map(v=2**31)}
+        values |= {"grace": 0, "healing_window": 1, "healing_patience": 7}
+    if kind is Layout:
+        values["revision"] = 2 if values["newcomers"] else dice.choice((1, 2))
     return kind(**values)
 
 

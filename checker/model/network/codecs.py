@@ -19,10 +19,18 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_codecs import Codec
 from malachi_model.checker.model.network.actions import Action, MessageId
 from malachi_model.checker.model.network.nodes import Event, Layout
+from malachi_model.checker.model.network.revisions import (
+    FIRST,
+    LATEST,
+    REVISIONS,
+    has_class,
+    has_field,
+)
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.target import messages
 from malachi_model.reference.target.events import Delivery
-from malachi_model.reference.target.messages import Message, Operation, Result, Send, Unavailable
+from malachi_model.reference.target.messages import Message, Operation, Result, Send
 from malachi_model.reference.target.values import Settings
 from malachi_model.spec import replies, vocabulary
 from malachi_model.spec.maps import Map
@@ -43,32 +51,31 @@ RENAMED: Mapping[type, str] = {
     vocabulary.Segment: "DocumentedSegment",
 }
 """The classes of the documented protocol whose names the target uses for classes of its own."""
-REFUSALS = (
-    *(
-        each
-        for each in vars(replies).values()
-        if isinstance(each, type) and replies.Refusal in each.__bases__
-    ),
-    Unavailable,
+REFUSALS = tuple(
+    each
+    for each in (vars(replies) | vars(messages)).values()
+    if isinstance(each, type) and replies.Refusal in each.__bases__
 )
+IMPLIED: Mapping[type, dict[str, object]] = {Layout: {"revision": FIRST}}
+"""What a missing field means in JSON, where that is not its default in Python."""
 
 
-def alternatives(union: object) -> list[Any]:
+def alternatives(union: object, revision: int = LATEST) -> list[Any]:
     """Return the members of a union, with each kind of refusal in the place of `Refusal`."""
     found: list[Any] = []
     for each in get_args(union):
         found += REFUSALS if each is replies.Refusal else [get_origin(each) or each]
-    return found
+    return [each for each in found if has_class(revision, each)]
 
 
 TAGGED = frozenset(each for union in UNIONS for each in alternatives(union))
 
 
-def field_types(kind: type) -> dict[str, Any]:
+def field_types(kind: type, revision: int = LATEST) -> dict[str, Any]:
     """Return the type of each field of a dataclass or a named tuple, in order."""
     hints = get_type_hints(kind) | ({"message": Message} if kind is Delivery else {})
     names = [it.name for it in fields(kind)] if is_dataclass(kind) else vars(kind)["_fields"]
-    return {name: hints[name] for name in names}
+    return {name: hints[name] for name in names if has_field(revision, kind, name)}
 
 
 def _defaults(kind: type) -> dict[str, object]:
@@ -89,9 +96,11 @@ def _nulls(kind: type) -> dict[str, object]:
 
 
 class Codecs:
-    """Derives the codec of any type of the target. All codecs read the same JSON."""
+    """Derives the codec of any type of the target. Those of a revision read the same JSON."""
 
-    def __init__(self, *, is_brief: bool = False) -> None:
+    def __init__(self, *, is_brief: bool = False, revision: int = LATEST) -> None:
+        self.revision = revision
+        """What a later revision has added is neither written nor read."""
         self.is_brief = is_brief
         """Whether a field that has its default is left out in writing."""
         self.book: dict[str, Schema] = {"Integer": wire_codecs.INTEGER_SCHEMA}
@@ -116,7 +125,7 @@ class Codecs:
         if isinstance(kind, NewType):
             return self.of(kind.__supertype__)
         if kind in UNIONS:
-            codec = _tagged_union({it: self.of(it) for it in alternatives(kind)})
+            codec = self._tagged_union(alternatives(kind))
             return wire_codecs.named_codec(UNIONS[kind], codec, self.book)
         if origin in {Union, UnionType}:
             return self._union(args)
@@ -138,8 +147,10 @@ class Codecs:
 
     def _union(self, members: Sequence[Any]) -> Codec[Any]:
         """Return the codec of some classes with a `type`, or of one type and some constants."""
+        if replies.Refusal in members:
+            members = [*(each for each in members if each is not replies.Refusal), *REFUSALS]
         if TAGGED.issuperset(members):
-            return _tagged_union({each: self.of(each) for each in members})
+            return self._tagged_union(members)
         constants: list[Term] = [None] if NoneType in members else []
         constants += [word for it in members if get_origin(it) is Literal for word in get_args(it)]
         others = [it for it in members if it is not NoneType and get_origin(it) is not Literal]
@@ -156,11 +167,11 @@ class Codecs:
 
     def _record(self, kind: type) -> Codec[Any]:
         """Return the codec of a class. A field that has a default or may be None is optional."""
-        codecs = {name: self.of(each) for name, each in field_types(kind).items()}
-        nulls = _nulls(kind)
-        defaults = _defaults(kind) | nulls
+        codecs = {name: self.of(each) for name, each in field_types(kind, self.revision).items()}
+        implied = _nulls(kind) | IMPLIED.get(kind, {})
+        defaults = {name: it for name, it in (_defaults(kind) | implied).items() if name in codecs}
         tag: dict[str, Term] = {TAG: kind.__name__} if kind in TAGGED else {}
-        omitted = _defaults(kind) if self.is_brief else {}
+        omitted = _defaults(kind) | IMPLIED.get(kind, {}) if self.is_brief else {}
 
         def encode(value: object) -> Term:
             return tag | {
@@ -173,6 +184,8 @@ class Codecs:
             given = terms.fields(term, path)
             for name in given:
                 if name not in codecs and name not in tag:
+                    if not has_field(self.revision, kind, name):
+                        raise self._too_new(f"{path}.{name}")
                     raise MalformedError(unknown(f"field of {path} called", name, codecs))
             if tag and terms.field(given, TAG, path) != kind.__name__:
                 raise terms.wrong_value(f"{path}.{TAG}", f'"{kind.__name__}"', given[TAG])
@@ -182,7 +195,7 @@ class Codecs:
                 if name in given or name not in defaults
             }
             try:
-                return kind(**(nulls | values))
+                return kind(**(implied | values))
             except ValueError as error:
                 raise MalformedError(f"{path}: {error}") from None
 
@@ -195,19 +208,26 @@ class Codecs:
         schema = schemas.with_description(sentence, schemas.record(required, **optional))
         return Codec(encode, decode, schema)
 
+    def _tagged_union(self, members: Sequence[type]) -> Codec[Any]:
+        codecs = {each: self.of(each) for each in members if has_class(self.revision, each)}
+        by_name = {kind.__name__: codec for kind, codec in codecs.items()}
 
-def _tagged_union(codecs: Mapping[type, Codec[Any]]) -> Codec[Any]:
-    by_name = {kind.__name__: codec for kind, codec in codecs.items()}
-
-    def decode(term: Term, path: str) -> object:
-        name = terms.text(terms.field(terms.fields(term, path), TAG, path), f"{path}.{TAG}")
-        if name not in by_name:
+        def decode(term: Term, path: str) -> object:
+            name = terms.text(terms.field(terms.fields(term, path), TAG, path), f"{path}.{TAG}")
+            if name in by_name:
+                return by_name[name].decode(term, path)
+            if any(each.__name__ == name for each in members):
+                raise self._too_new(f"{path}: {name}")
             said = unknown(f"{TAG} of {path} called", name, by_name, "malachi-model schema target")
             raise MalformedError(said)
-        return by_name[name].decode(term, path)
 
-    schema = {"oneOf": [each.used() for each in codecs.values()]}
-    return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
+        schema = {"oneOf": [each.used() for each in codecs.values()]}
+        return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
+
+    def _too_new(self, what: str) -> MalformedError:
+        return MalformedError(
+            f"{what} is not in revision {self.revision} of the protocol: name revision {LATEST}"
+        )
 
 
 def _words(words: Sequence[Term]) -> Codec[Term]:
@@ -328,9 +348,11 @@ MESSAGE_ID: Codec[MessageId] = Codec(
     message_id_text, _decode_message_id, {"type": "string", "pattern": f"^{ID_FORM.pattern}$"}
 )
 
-WIRE = Codecs()
+WIRE_OF = {each: Codecs(revision=each) for each in REVISIONS}
+BRIEF_OF = {each: Codecs(is_brief=True, revision=each) for each in REVISIONS}
+WIRE = WIRE_OF[LATEST]
 """Writes every field. `WIRE.of(Message)` is the codec of messages."""
-BRIEF = Codecs(is_brief=True)
+BRIEF = BRIEF_OF[LATEST]
 """For files that people read."""
 PUBLISHED = (Message, Event, Send, Settings, Layout, Step)
 

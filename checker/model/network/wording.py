@@ -10,6 +10,7 @@ from textwrap import shorten
 from malachi_model.checker.model.network import actions as acts
 from malachi_model.checker.model.network.new_settings import new_settings
 from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.revisions import LATEST, has_field
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import (
@@ -26,6 +27,7 @@ from malachi_model.reference.target.values import (
     Address,
     Disk,
     Log,
+    Membership,
     Policy,
     RequestId,
     Segment,
@@ -45,6 +47,8 @@ NAMES: Names = {
 """Ids are printed as in the steps of a run."""
 LONGEST = 70
 """The most characters that are printed of one value."""
+MOST_OBSTACLES = 3
+"""How many of the things that healing waits for are named in one line."""
 
 # Values.
 
@@ -98,6 +102,14 @@ def _names(names: Iterable[str]) -> str:
     return " ".join(sorted(names))
 
 
+def _membership_text(membership: Membership) -> str:
+    added = _names(disk.broker for disk in membership.added)
+    parts = [f"{added} added"] if added else []
+    if membership.retired:
+        parts.append(f"{_names(membership.retired)} retired")
+    return ", ".join(parts) or "the first brokers"
+
+
 def _for(request: RequestId | None) -> str:
     return "" if request is None else f" for {request_name(request)}"
 
@@ -122,6 +134,13 @@ def operation_text(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR09
             return f"get the position of {group} in {range_name(range_id)}"
         case m.AddVnode(vnode):
             return f"add the vnode {vnode}"
+        case m.AddBroker(disk, attributes):
+            listed = "".join(f", {name} {attributes[name]}" for name in sorted(attributes))
+            return f"add the broker {disk_name(disk)}{listed}"
+        case m.RetireBroker(broker):
+            return f"retire the broker {broker}"
+        case m.CheckHealth():
+            return "check whether healing has finished"
         case commands.CreateTopic(topic, bits):
             return f"create {topic} with {counted(bits, 'bit')}"
         case commands.SealTopic(topic):
@@ -145,6 +164,10 @@ def result_text(result: m.Result) -> str:  # noqa: PLR0911 - one case for each r
             return f"created {' and '.join(map(range_name, range_ids))}"
         case Placement(range_id, first, last):
             return f"stored at {offsets_text(first, last + 1)} of {range_name(range_id)}"
+        case m.Parts(parts):
+            return "; ".join(map(_part_text, parts))
+        case m.Health():
+            return _health_text(result)
         case Page():
             return _page_text(result)
         case m.Ranges(ranges):
@@ -156,9 +179,52 @@ def result_text(result: m.Result) -> str:  # noqa: PLR0911 - one case for each r
             return f"{result.name} ({facts})" if facts else result.name
 
 
+def _part_text(part: m.Part) -> str:
+    noun = "record" if len(part.places) == 1 else "records"
+    return f"{noun} {' '.join(map(str, part.places))} {result_text(part.result)}"
+
+
+def _health_text(health: m.Health) -> str:
+    if health.is_healed:
+        return "healed"
+    named = [obstacle_text(each) for each in health.obstacles[:MOST_OBSTACLES]]
+    if len(health.obstacles) > MOST_OBSTACLES:
+        named.append(f"and {len(health.obstacles) - MOST_OBSTACLES:,} more")
+    return f"not healed: {'; '.join(named)}"
+
+
+def obstacle_text(obstacle: m.Obstacle) -> str:
+    """Say what healing waits for, such as `t/r0/s0 lists a lost disk of b2`."""
+    node, segment_id = obstacle.node, obstacle.segment_id
+    segment = "a segment" if segment_id is None else segment_name(segment_id)
+    match obstacle.reason:
+        case m.Reason.SILENT:
+            return f"{node} has not answered" + ("" if segment_id is None else f" for {segment}")
+        case m.Reason.BEHIND:
+            return f"{node} has not learned of a change of disks or brokers"
+        case m.Reason.RETIRED:
+            return f"{segment} lists the retired broker {node}"
+        case m.Reason.LOST:
+            return f"{segment} lists a lost disk of {node}"
+        case m.Reason.DAMAGED | m.Reason.SHORT:
+            return f"the copy of {segment} on {node} is {obstacle.reason.value}"
+
+
+def _ending_text(page: Page) -> str:
+    """Say what a page without records means."""
+    if not isinstance(page, m.LastPage):
+        return "caught up"
+    successors = " and ".join(range_name(each.range_id) for each in page.successors)
+    return (
+        f"the end of the range, which goes on in {successors}"
+        if successors
+        else "the end of the range"
+    )
+
+
 def _page_text(page: Page) -> str:
     offsets = " ".join(str(record.offset) for record in page.records)
-    parts = [f"the records at {offsets}" if offsets else "caught up"]
+    parts = [f"the records at {offsets}" if offsets else _ending_text(page)]
     for skip in page.skips:
         skipped = offsets_text(skip.from_offset, skip.from_offset + (skip.offsets or 0))
         parts.append(f"skips {skipped} of {range_name(skip.source_range_id)}")
@@ -198,26 +264,30 @@ def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one c
             return f"{segment_name(segment_id)}, {reason}"
         case m.CheckDisk(disk):
             return disk_name(disk)
+        case m.Probe(disk, proposal) | m.Present(disk, proposal):
+            return f"{disk_name(disk)} for proposal {proposal}"
+        case m.ListCopies(request) | m.Audit(request):
+            return _for(request).lstrip()
         case m.Stored(request, segment_id, offset):
             return f"{request_name(request)} at offset {offset} of {segment_name(segment_id)}"
         case m.Absent(request, segment_id):
             return f"{request_name(request)} from {segment_name(segment_id)}"
-        case m.Closed(request, segment_id):
+        case m.Closed(request, segment_id) | m.PastEnd(request, segment_id):
             return f"{segment_name(segment_id)}{_for(request)}"
         case m.Served(request, segment_id, span):
             return f"{_span(span)} of {segment_name(segment_id)}{_for(request)}"
         case m.Fenced(segment_id, _, end) | m.RecordSeal(_, segment_id, end):
             return f"{segment_name(segment_id)} at {end}"
-        case m.Inventory(disk, copies):
+        case m.Inventory(disk, copies, request):
             lines = [
                 f"{segment_name(key)} {copies[key].status.value} at {copies[key].end}"
                 for key in sorted(copies)
             ]
-            return f"of {disk_name(disk)}, {'; '.join(lines) or 'no copies'}"
+            return f"of {disk_name(disk)}{_for(request)}, {'; '.join(lines) or 'no copies'}"
         case m.Formatted(old, new):
             return f"{disk_name(new)} in place of {disk_name(old)}"
         case m.Fetch(request, topic):
-            return f"{topic}{_for(request)}"
+            return f"{topic}{_focus_text(message)}{_for(request)}"
         case m.OpenSegment(request, topic, _, suspects):
             avoided = f", avoiding {_names(suspects)}" if suspects else ""
             return f"in {topic}{_for(request)}{avoided}"
@@ -234,12 +304,28 @@ def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one c
             return f"of {topic.name}{_for(request)}, {topic_text(topic)}"
         case m.Moved(request, ring):
             return f"to the ring {_names(ring)}{_for(request)}"
-        case m.ListTopics():
-            return ""
+        case m.ListTopics(_, suspects, new_disks):
+            parts = [f"suspecting {_names(suspects)}"] if suspects else []
+            if new_disks:
+                parts.append(f"having heard from {_names(map(disk_name, new_disks))}")
+            return ", ".join(parts)
+        case m.Members(membership):
+            return f"with {_membership_text(membership)}"
+        case m.Audited(request):
+            disks = _names(map(disk_name, message.disks.values()))
+            listed = counted(len(message.segments), "segment")
+            return f"for {request_name(request)}, {listed}, the disks {disks}"
         case _:
             return ", ".join(
                 f"{it.name} {value_text(getattr(message, it.name))}" for it in fields(message)
             )
+
+
+def _focus_text(fetch: m.Fetch) -> str:
+    """Say what a brief view has to show."""
+    if fetch.place is not None:
+        return f" at {cursor_text(fetch.place.cursor)} of {range_name(fetch.place.range_id)}"
+    return "" if fetch.segment_id is None else f" at {segment_name(fetch.segment_id)}"
 
 
 def envelope_text(sender: Address, to: Address, message: m.Message) -> str:
@@ -319,10 +405,16 @@ def layout_text(layout: Layout) -> str:
     if settings.segment_max_age_ms is not None:
         parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
     parts += _policy_phrases(settings.default_policy)
-    parts += (f"{name} = {value}" for name, value in new_settings(settings).items())
+    for name, value in new_settings(settings).items():
+        if has_field(layout.revision, type(settings), name):
+            parts.append(f"{name} = {value}")
+    if layout.newcomers:
+        parts.append(f"{_names(disk.broker for disk in layout.newcomers)} yet to join")
     for old in layout.topics:
         start = f" from offset {old.next_offset}" if old.next_offset else ""
         parts.append(f"an empty topic {old.name}{start}")
+    if layout.revision != LATEST:
+        parts.append(f"revision {layout.revision} of the protocol")
     return f"The nodes {' '.join(nodes)}: {', '.join(parts)}."
 
 
