@@ -27,7 +27,15 @@ RECEIVERS = {
 MODULES = {
     "store": ("store",),
     "vnode": ("vnode",),
-    "frontend": ("frontend", "producing", "consuming", "operating", "closing"),
+    "frontend": (
+        "frontend",
+        "producing",
+        "consuming",
+        "committing",
+        "operating",
+        "health",
+        "closing",
+    ),
     "coordinator": ("coordinator", "closing"),
 }
 """The modules in which each role makes its messages."""

@@ -21,6 +21,8 @@ ANSWERS = {
     "Fenced",
     "Inventory",
     "Joined",
+    "Present",
+    "Formatted",
 }
 POLLS = {"ListTopics", "ListCopies"}
 LEGEND = (
@@ -78,7 +80,7 @@ class Film:
 
 def produce():
     film = Film()
-    with film.step("The range has no head, so the vnode opens one"):
+    with film.step("The range has no head, so the vnode proposes one, and opens it at a majority"):
         film.ask("p1", "f1", batch("a"), hold=kind("Append"))
     slow = kind("Replicate", to=film.stage.brokers()[2])
     with film.step("The primary and one follower are a majority"):
@@ -115,9 +117,9 @@ def healing():
     stage.do(LoseDisk("b3"))
     with film.step("b3 is back with a blank disk, b3#1. The segment still lists the old one"):
         stage.tick("c1")
-    with film.step("At its next tick, c1 asks each whole copy to fill the new disk"):
+    with film.step("At its next tick, c1 asks one whole copy to fill the new disk"):
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
-    with film.step("The next inventory shows a whole copy"):
+    with film.step("The next inventory shows a whole copy, and v1 learns of the new disk"):
         stage.release()
     with film.step("Only now does c1 ask the vnode to list the new disk"):
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))

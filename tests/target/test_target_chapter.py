@@ -59,11 +59,27 @@ def test_each_field_of_a_job_and_each_setting_is_listed(heading, kind):
     assert sorted(listed) == sorted(field_names(kind))
 
 
-@pytest.mark.parametrize("name", ["Span", "Segment", "Seal", "Log", "Topic", "Policy"])
-def test_a_value_is_listed_with_its_fields(name):
+@pytest.mark.parametrize(
+    "kind",
+    [
+        values.Span,
+        values.Segment,
+        values.Seal,
+        values.Log,
+        values.Topic,
+        values.Policy,
+        values.Membership,
+        messages.Place,
+        messages.CopyReport,
+        messages.Part,
+        messages.Successor,
+        messages.Obstacle,
+    ],
+)
+def test_a_value_is_listed_with_its_fields(kind):
     listed = {names(row[0])[0]: names(row[1]) for row in table("value")}
 
-    assert listed[name] == field_names(getattr(values, name))
+    assert listed[kind.__name__] == field_names(kind)
 
 
 def test_each_operation_is_listed_with_its_fields():
