@@ -84,17 +84,18 @@ def lost_acknowledgement(stage: Stage) -> None:
 
 
 @arranged()
-def lost_confirmation(stage: Stage) -> None:
-    """A follower's confirmation is lost, so it gets the same record again."""
-    stage.produce("a", lose=kind("Holds", sender=first_replicas(stage)[1]))
+def repeated_records(stage: Stage) -> None:
+    """A follower gets the same record again."""
+    stage.produce("a", repeat=kind("Replicate", to=first_replicas(stage)[1]))
     stage.produce("b")
+    stage.release()
 
 
 @arranged()
 def late_confirmation(stage: Stage) -> None:
-    """A follower's first confirmation arrives after its second, and a consumer reads."""
+    """A follower's first confirmation arrives again after its second, and a consumer reads."""
     _, one, other = first_replicas(stage)
-    stage.produce("a", hold=kind("Holds", sender=other))
+    stage.produce("a", repeat=kind("Holds", sender=other))
     stage.produce("b", lose=kind("Replicate", to=one))
     stage.release()
     stage.begin(READ_SECOND)
@@ -406,6 +407,16 @@ def late_move(stage: Stage) -> None:
     stage.release()
 
 
+@arranged(brokers=4)
+def late_removals(stage: Stage) -> None:
+    """Two copies move away and come back, and then the orders to remove them arrive."""
+    stage.produce("a")
+    stage.roll()
+    for broker in stage.brokers():
+        stage.coordinate(6, suspects=[broker], hold=kind("Remove"))
+    stage.release()
+
+
 # Commands and commits.
 
 
@@ -436,6 +447,8 @@ def late_command(stage: Stage) -> None:
 @arranged()
 def late_commit(stage: Stage) -> None:
     """A commit arrives after a higher one."""
+    stage.produce("a")
+    stage.produce("b")
     stage.begin(commit(1), hold=kind("Forward"))
     stage.ask(commit(2), "f2")
     stage.release()
@@ -447,7 +460,7 @@ def late_commit(stage: Stage) -> None:
 @arranged()
 def stale_ring(stage: Stage) -> None:
     """A topic with a position moves to a new vnode, and a frontend asks the old one."""
-    stage.ask(commit(1))
+    stage.ask(commit(0))
     stage.ask(ADD_VNODE, "f2")
     stage.begin(Describe(TOPIC))
 

@@ -174,7 +174,9 @@ def cursor_leaves_an_open_ancestor(node: Frontend, event: Delivery[m.View]) -> S
 
     def without_head(range_id: RangeId, log: Log) -> Log:
         is_kept = log.head is None or topic.is_active(range_id)
-        return log if is_kept else Log(log.start, log.segments[:-1], log.next_seq - 1)
+        if is_kept:
+            return log
+        return replace(log, segments=log.segments[:-1], next_seq=log.next_seq - 1)
 
     return _seeing(node, event, with_logs(topic, without_head))
 
@@ -188,7 +190,7 @@ def suspected_segment_is_skipped(node: Frontend, event: Delivery[m.View]) -> Ste
     def without_oldest(_range_id: RangeId, log: Log) -> Log:
         for oldest in log.segments[:1]:
             if oldest.seal is not None and oldest.primary.broker in node.suspects:
-                return Log(oldest.seal.end, log.segments[1:], log.next_seq)
+                return replace(log, start=oldest.seal.end, segments=log.segments[1:])
         return log
 
     return _seeing(node, event, with_logs(event.message.topic, without_oldest))

@@ -16,13 +16,14 @@ from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
 from malachi_model.checker.model.network.statements import statement_in
 from malachi_model.reference.target.events import Delivery
-from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.messages import Message, Send, Sends
 from malachi_model.reference.target.values import Log, Segment, Topic
 from malachi_model.spec.vocabulary import RangeId
 
 Role = Literal["frontend", "store", "vnode", "coordinator"]
 Mistake = TypeVar("Mistake", bound=Callable[[Any, Any], Any])
 AnyNode = TypeVar("AnyNode", bound=Node)
+AnyMessage = TypeVar("AnyMessage", bound=Message)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +136,16 @@ def without(
     """Return a step without some of its messages."""
     node, sends = stepped
     return node, tuple(each for each in sends if not is_dropped(each.message))
+
+
+def with_messages(
+    stepped: tuple[AnyNode, Sends], kind: type[AnyMessage], change: Callable[[AnyMessage], Message]
+) -> tuple[AnyNode, Sends]:
+    """Return a step in which each message of one kind is changed."""
+    node, sends = stepped
+    return node, tuple(
+        Send(to, change(message) if isinstance(message, kind) else message) for to, message in sends
+    )
 
 
 def with_logs(topic: Topic, change: Callable[[RangeId, Log], Log]) -> Topic:

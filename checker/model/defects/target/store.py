@@ -6,6 +6,7 @@ from malachi_model.checker.model.defects.target import arrangements as runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
+    without,
 )
 from malachi_model.checker.model.network import answer_invariants as answers
 from malachi_model.checker.model.network import copy_invariants as copies
@@ -60,10 +61,10 @@ def restart_fences_nothing(node: Store, _event: Start) -> Stepped | None:
     return None if node.disk.id == store.BLANK else (node, ())
 
 
-@seeded(4, m.CheckDisk, runs.disks_in_turn, service.every_valid_request_succeeds)
-def new_disk_is_not_reported(node: Store, _event: Delivery[m.CheckDisk]) -> Stepped:
+@seeded(4, m.CheckDisk | m.Probe, runs.disks_in_turn, service.every_valid_request_succeeds)
+def new_disk_is_not_reported(node: Store, event: Delivery[m.CheckDisk | m.Probe]) -> Stepped:
     """[TGT-24] A store does not tell the vnodes that it has a new disk."""
-    return node, ()
+    return without(store.step(node, event), lambda message: isinstance(message, m.Formatted))
 
 
 # Writing.
@@ -140,7 +141,7 @@ def blank_follower_confirms(node: Store, event: Delivery[m.Replicate]) -> Steppe
     return replace(after, disk=node.disk), sends
 
 
-@seeded(11, m.Replicate, runs.lost_confirmation, copies.the_copies_of_a_segment_agree)
+@seeded(11, m.Replicate, runs.repeated_records, copies.the_copies_of_a_segment_agree)
 def follower_ignores_offsets(node: Store, event: Delivery[m.Replicate]) -> Stepped | None:
     """[TGT-7] A follower appends all records that it gets, also those that it has."""
     message = event.message
@@ -182,13 +183,16 @@ def deleted_copy_forgets_its_fence(node: Store, event: Delivery[m.Remove]) -> St
     """[TGT-14] A store keeps no trace of a copy that it has deleted."""
     after, sends = store.step(node, event)
     kept = Map(pair for pair in after.copies.items() if pair[1].status is not m.Status.REMOVED)
-    return replace(after, copies=kept), sends
+    return replace(after, copies=kept, expired=Map()), sends
 
 
-@seeded(15, m.Remove, runs.move_beside_a_short_copy, copies.no_acknowledged_record_is_lost)
-def late_remove_is_obeyed(node: Store, event: Delivery[m.Remove]) -> Stepped:
+@seeded(15, m.Remove, runs.late_removals, copies.no_acknowledged_record_is_lost)
+def late_remove_is_obeyed(node: Store, event: Delivery[m.Remove]) -> Stepped | None:
     """[TGT-13] A store deletes a copy that healing has made after the order was given."""
-    return store.step(node, replace(event, message=replace(event.message, moves=None)))
+    copy = node.copies.get(event.message.segment_id)
+    if copy is None or event.message.moves is None:
+        return None
+    return store.step(node, replace(event, message=replace(event.message, moves=copy.move)))
 
 
 # Reading.

@@ -8,6 +8,7 @@ from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
     with_logs,
+    with_messages,
     with_segments,
     without,
 )
@@ -19,12 +20,13 @@ from malachi_model.reference.target import vnode
 from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.ring import name_in
 from malachi_model.reference.target.values import Log, Segment, Topic
-from malachi_model.reference.target.vnode import Stepped, Vnode
+from malachi_model.reference.target.vnode import Proposal, Stepped, Vnode
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import RangeId, TopicName
+from malachi_model.spec.vocabulary import Broker, RangeId, TopicName
 
 seeded = seeder("vnode")
+Opening = m.OpenSegment | m.Present
 
 
 def _with_topic(node: Vnode, name: TopicName, change: Callable[[Topic], Topic]) -> Vnode:
@@ -33,6 +35,11 @@ def _with_topic(node: Vnode, name: TopicName, change: Callable[[Topic], Topic]) 
     if entry is None:
         return node
     return replace(node, entries=node.entries.set(name, replace(entry, topic=change(entry.topic))))
+
+
+def _with_views(stepped: Stepped, change: Callable[[Topic], Topic]) -> Stepped:
+    """Return a step in whose views the topic is changed."""
+    return with_messages(stepped, m.View, lambda view: replace(view, topic=change(view.topic)))
 
 
 def _answer_alone(node: Vnode, event: Delivery[m.Fetch]) -> Stepped:
@@ -46,32 +53,50 @@ def _has_applied(before: Vnode, after: Vnode, name: TopicName) -> bool:
     return had is not None and after.entries[name].topic.version > had.topic.version
 
 
+def _proposal_for(node: Vnode, present: m.Present) -> Proposal | None:
+    """Return the proposal that a store answers, if the vnode still has it."""
+    return next((it for it in node.proposals.values() if it.number == present.proposal), None)
+
+
+def _wish_behind(node: Vnode, message: Opening) -> tuple[TopicName, frozenset[Broker]] | None:
+    """Return the topic and the suspects for which a step chooses a head, or chooses it again."""
+    if isinstance(message, m.OpenSegment):
+        return message.topic, message.suspects | node.avoided
+    proposal = _proposal_for(node, message)
+    return None if proposal is None else (proposal.head.id.range_id.topic, proposal.suspects)
+
+
 # Segments.
 
 
-@seeded(
-    41, m.OpenSegment, runs.suspected_broker, listings.records_are_kept_where_the_operator_asked
-)
-def replica_set_shrinks(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
+@seeded(41, Opening, runs.suspected_broker, listings.records_are_kept_where_the_operator_asked)
+def replica_set_shrinks(node: Vnode, event: Delivery[Opening]) -> Stepped | None:
     """[TGT-23] A new segment lists only the brokers that are not suspected."""
-    live = len(node.settings.first_disks) - len(event.message.suspects)
+    if (wish := _wish_behind(node, event.message)) is None:
+        return None
+    _, suspects = wish
+    live = len(set(node.membership.in_service(node.settings)) - suspects)
     replicas = max(1, min(node.settings.replicas, live))
     return misconfigured(vnode.step, node, event, {"replicas": replicas})
 
 
-@seeded(
-    42, m.OpenSegment, runs.unfinished_split, listings.a_range_opens_after_its_ancestors_have_closed
-)
-def head_opens_beside_its_ancestor(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
+@seeded(42, Opening, runs.unfinished_split, listings.a_range_opens_after_its_ancestors_have_closed)
+def head_opens_beside_its_ancestor(node: Vnode, event: Delivery[Opening]) -> Stepped | None:
     """[TGT-22] A range gets a head while one of its ancestors still has one."""
-    name = event.message.topic
+    if (wish := _wish_behind(node, event.message)) is None:
+        return None
+    name, _ = wish
     if name not in node.entries:
         return None
     true = node.entries[name].topic.metadata
     orphans = Map((key, replace(block, parents=())) for key, block in true.ranges.items())
     blind = _with_topic(node, name, lambda it: replace(it, metadata=replace(true, ranges=orphans)))
-    opened, _ = vnode.step(blind, event)
-    return vnode.step(_with_topic(opened, name, lambda it: replace(it, metadata=true)), event)
+
+    def restored(topic: Topic) -> Topic:
+        return replace(topic, metadata=true)
+
+    after, sends = _with_views(vnode.step(blind, event), restored)
+    return _with_topic(after, name, restored), sends
 
 
 @seeded(43, m.RecordSeal, runs.two_seals, listings.a_seal_is_final_and_true)
