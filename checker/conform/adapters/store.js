@@ -1,4 +1,4 @@
-// A store of the target protocol, for Node.js 18 or later. It needs no packages.
+// A store of revision 2 of the target protocol, for Node.js 18 or later. It needs no packages.
 //
 //     malachi-model conform run --role store -- node store.js
 //
@@ -14,6 +14,8 @@ const crypto = require("node:crypto");
 const fs = require("node:fs");
 const path = require("node:path");
 const { isDeepStrictEqual: same } = require("node:util");
+
+const REVISION = 2n;
 
 // ---- Values ----
 
@@ -36,9 +38,14 @@ function encode(whole) {
 const min = (a, b) => (a < b ? a : b);
 const max = (a, b) => (a > b ? a : b);
 
-/** A segment's id as a string, for use as the key of a Map. */
+/** A range's id as a string, for use as the key of a Map. */
+function rangeKeyOf({ topic, seq }) {
+  return `${topic}/${seq}`;
+}
+
+/** The same for a segment's id. */
 function keyOf({ range_id, seq }) {
-  return `${range_id.topic}/${range_id.seq}/${seq}`;
+  return `${rangeKeyOf(range_id)}/${seq}`;
 }
 
 function byteLength(bytes) {
@@ -74,8 +81,8 @@ function findBatch(span, request) {
   return { start: span.start + BigInt(first), end: span.start + BigInt(last + 1) };
 }
 
-function emptyCopy(id, start) {
-  return { id, span: { start, records: [], requests: [] }, size: 0n, status: "open", move: 0n };
+function emptyCopy(id, start, status) {
+  return { id, span: { start, records: [], requests: [] }, size: 0n, status, move: 0n };
 }
 
 /** A sound copy still has every record that it ever confirmed. */
@@ -99,21 +106,25 @@ function extended(copy, span) {
 
 // ---- The disk ----
 
-/** The durable fields: `disk.json` has the disk's id, and each copy has a file of its own. */
+/** The durable fields: `disk.json`, `expired.json`, and a file for each copy. */
 class Folder {
   constructor(root) {
     this.root = root;
     this.disk = null;
     this.copies = new Map();
+    this.expired = new Map();
     // Any other file is left over from a write that a crash interrupted.
     for (const name of fs.readdirSync(root)) {
       if (name === "disk.json") {
         this.disk = this.read(name);
+      } else if (name === "expired.json") {
+        this.expired = new Map(this.read(name));
       } else if (name.endsWith(".copy.json")) {
         const copy = this.read(name);
         this.copies.set(keyOf(copy.id), copy);
       }
     }
+    this.deleteExpiredCopies(); // A crash may have interrupted that.
   }
 
   saveDisk(disk) {
@@ -124,10 +135,27 @@ class Folder {
   saveCopy(copy) {
     const key = keyOf(copy.id);
     if (same(copy, this.copies.get(key))) return;
-    // A topic's name may be too long for a file, or differ from another only in case.
-    const name = crypto.createHash("sha256").update(key).digest("hex");
-    this.write(`${name}.copy.json`, copy);
+    this.write(fileOf(key), copy);
     this.copies.set(key, copy);
+  }
+
+  hasExpired({ range_id, seq }) {
+    return seq < (this.expired.get(rangeKeyOf(range_id)) ?? 0n);
+  }
+
+  /** Forget a range's copies up to this one. The number is written first, as it replaces them. */
+  saveExpired({ range_id, seq }) {
+    this.expired.set(rangeKeyOf(range_id), seq + 1n);
+    this.write("expired.json", [...this.expired]);
+    this.deleteExpiredCopies();
+  }
+
+  deleteExpiredCopies() {
+    for (const [key, copy] of this.copies) {
+      if (!this.hasExpired(copy.id)) continue;
+      fs.unlinkSync(path.join(this.root, fileOf(key)));
+      this.copies.delete(key);
+    }
   }
 
   read(name) {
@@ -144,6 +172,11 @@ class Folder {
   }
 }
 
+/** A copy's file. A topic's name may be too long for one, or differ from another only in case. */
+function fileOf(key) {
+  return `${crypto.createHash("sha256").update(key).digest("hex")}.copy.json`;
+}
+
 function sync(file) {
   const descriptor = fs.openSync(file, "r");
   try {
@@ -155,13 +188,23 @@ function sync(file) {
 
 // ---- The rules ----
 
+/** What a primary knows of a head before its first batch. */
+function newLead(segment) {
+  const followers = segment.replicas.slice(1).map(({ broker }) => ({
+    broker,
+    confirmed: segment.start,
+    sent: null, // The end of the records that are on their way, if any are.
+    isReminded: false,
+  }));
+  return { segment, followers, waiting: [] };
+}
+
 class Store {
   constructor(broker, settings, folder) {
     this.broker = broker;
     this.settings = settings;
     this.folder = folder;
-    // For each open copy of which this store is the primary: `confirmed`, the highest end of each
-    // follower by broker, and `waiting`, the answers that wait for a majority. A crash loses both.
+    // The lead of each open copy of which this store is the primary. A crash loses them.
     this.leads = new Map();
     this.outbox = [];
   }
@@ -176,6 +219,7 @@ class Store {
   dispatch(sender, event) {
     switch (event.type) {
       case "Start": return this.onStart(event);
+      case "Tick": return this.onTick();
       case "Append": return this.onAppend(sender, event);
       case "Replicate": return this.onReplicate(event);
       case "Holds": return this.onHolds(event);
@@ -186,9 +230,10 @@ class Store {
       case "Damage": return this.dropRecords(event.segment_id, "damaged");
       case "Read": return this.onRead(sender, event);
       case "Locate": return this.onLocate(sender, event);
-      case "ListCopies": return this.onListCopies(sender);
+      case "ListCopies": return this.onListCopies(sender, event);
       case "CheckDisk": return this.onCheckDisk(sender, event);
-      default: return undefined; // A tick, like any event that no rule names, changes nothing.
+      case "Probe": return this.onProbe(sender, event);
+      default: return undefined; // An event that no rule names changes nothing.
     }
   }
 
@@ -208,26 +253,36 @@ class Store {
     return segment.replicas.some((disk) => same(disk, this.disk));
   }
 
-  /** A store without a copy acts as if it had an empty, open one. */
+  /** A store without a copy acts as if it had an empty one: open, unless it has expired. */
   copyOf(segment) {
-    return this.folder.copies.get(keyOf(segment.id)) ?? emptyCopy(segment.id, segment.start);
+    const status = this.folder.hasExpired(segment.id) ? "removed" : "open";
+    const empty = emptyCopy(segment.id, segment.start, status);
+    return this.folder.copies.get(keyOf(segment.id)) ?? empty;
   }
 
-  /** Write a copy. [TGT-9] If it is no longer open, each answer that waits becomes `Closed`. */
+  leadOf(segment) {
+    return this.leads.get(keyOf(segment.id)) ?? newLead(segment);
+  }
+
   save(copy) {
     this.folder.saveCopy(copy);
-    const lead = this.leads.get(keyOf(copy.id));
-    if (!lead || copy.status === "open") return;
-    this.leads.delete(keyOf(copy.id));
+    if (copy.status !== "open") this.dismiss(copy.id);
+  }
+
+  /** [TGT-9] When a primary's copy is no longer open, each answer that waits becomes `Closed`. */
+  dismiss(segmentId) {
+    const lead = this.leads.get(keyOf(segmentId));
+    if (!lead) return;
+    this.leads.delete(keyOf(segmentId));
     for (const { to, answer } of lead.waiting) {
-      this.send(to, { type: "Closed", request: answer.request, segment_id: copy.id });
+      this.send(to, { type: "Closed", request: answer.request, segment_id: segmentId });
     }
   }
 
   /** [TGT-1] A blank disk gets a new id. [TGT-2] Any other start fences every open copy. */
   onStart({ fresh_id }) {
     if (this.disk === null) this.folder.saveDisk({ broker: this.broker, id: fresh_id });
-    // Only this step writes several files. If a crash interrupts it, the next start finishes it.
+    // This step writes several files. If a crash interrupts it, the next start finishes it.
     for (const copy of this.folder.copies.values()) {
       if (copy.status === "open") this.save({ ...copy, status: "fenced" });
     }
@@ -266,34 +321,40 @@ class Store {
 
   /** Hold an answer back until a majority has reached `end`. The same answer waits only once. */
   wait(segment, end, to, answer) {
-    const key = keyOf(segment.id);
-    if (!this.leads.has(key)) this.leads.set(key, { confirmed: new Map(), waiting: [] });
-    const { waiting } = this.leads.get(key);
+    const lead = this.leadOf(segment);
+    this.leads.set(keyOf(segment.id), lead);
     const entry = { end, to, answer };
-    if (!waiting.some((other) => same(other, entry))) waiting.push(entry);
-  }
-
-  /** The highest end that a follower has confirmed, or else the segment's start. */
-  confirmedEnd(segment, follower) {
-    return this.leads.get(keyOf(segment.id))?.confirmed.get(follower.broker) ?? segment.start;
+    if (!lead.waiting.some((other) => same(other, entry))) lead.waiting.push(entry);
   }
 
   /** [TGT-8] The highest offset that a majority of the listed disks has reached. */
   committedEnd(segment) {
-    const ends = segment.replicas.slice(1).map((follower) => this.confirmedEnd(segment, follower));
+    const ends = this.leadOf(segment).followers.map((follower) => follower.confirmed);
     ends.push(endOf(this.copyOf(segment).span));
     ends.sort((a, b) => Number(b - a));
     const majority = Math.floor(ends.length / 2) + 1;
     return ends[majority - 1];
   }
 
-  /** [TGT-6] Send each follower all that it has not confirmed, so that a loss leaves no gap. */
+  /** [TGT-6] Send each follower all that it has not confirmed, unless records are on their way. */
   replicate(segment) {
     const { span } = this.copyOf(segment);
-    for (const follower of segment.replicas.slice(1)) {
-      const missing = slice(span, this.confirmedEnd(segment, follower), endOf(span));
-      if (missing.records.length > 0) {
-        this.send(follower.broker, { type: "Replicate", segment, span: missing });
+    for (const follower of this.leadOf(segment).followers) {
+      if (follower.sent !== null || follower.confirmed >= endOf(span)) continue;
+      const missing = slice(span, follower.confirmed, endOf(span));
+      this.send(follower.broker, { type: "Replicate", segment, span: missing });
+      follower.sent = endOf(span);
+    }
+  }
+
+  /** [TGT-52] Ask each follower that owes a confirmation for its end, by an empty `Replicate`. */
+  onTick() {
+    for (const { segment, followers } of this.leads.values()) {
+      for (const follower of followers) {
+        if (follower.sent === null) continue;
+        const span = { start: follower.confirmed, records: [], requests: [] };
+        this.send(follower.broker, { type: "Replicate", segment, span });
+        follower.isReminded = true;
       }
     }
   }
@@ -322,7 +383,15 @@ class Store {
   onHolds({ segment, disk, end }) {
     const lead = this.leads.get(keyOf(segment.id));
     if (!lead) return;
-    lead.confirmed.set(disk.broker, max(end, this.confirmedEnd(segment, disk)));
+    const follower = lead.followers.find(({ broker }) => broker === disk.broker);
+    follower.confirmed = max(end, follower.confirmed);
+    const hasArrived = follower.sent !== null && follower.confirmed >= follower.sent;
+    // If the answer to a reminder lacks the records, they were lost, and go again.
+    if (hasArrived || follower.isReminded) {
+      follower.sent = null;
+      follower.isReminded = false;
+    }
+    this.replicate(segment);
     this.sendDueAnswers(segment);
   }
 
@@ -359,22 +428,35 @@ class Store {
   /** [TGT-12] Heal a copy of any status. Its `move` protects it from a late `Remove`. */
   onSealedTail({ segment, span }) {
     const copy = this.copyOf(segment);
-    if (endOf(copy.span) < span.start) return;
+    if (endOf(copy.span) < span.start || this.folder.hasExpired(segment.id)) return;
     const move = max(copy.move, segment.moves + 1n);
     this.save({ ...extended(copy, span), status: "fenced", move });
   }
 
   /** [TGT-13] Remove a copy, unless it was made for a move that the sender had not seen. */
   onRemove({ segment_id, moves }) {
+    if (moves === null) {
+      this.forgetExpired(segment_id);
+      return;
+    }
     const copy = this.folder.copies.get(keyOf(segment_id));
-    if (copy && moves !== null && copy.move > moves) return;
+    if (copy && copy.move > moves) return;
     this.dropRecords(segment_id, "removed");
+  }
+
+  /** [TGT-53] Keep one number for all expired copies of a range. It never falls. */
+  forgetExpired(last) {
+    if (this.folder.hasExpired(last)) return;
+    this.folder.saveExpired(last);
+    for (const { segment } of this.leads.values()) {
+      if (this.folder.hasExpired(segment.id)) this.dismiss(segment.id);
+    }
   }
 
   /** [TGT-14] Keep a marker for a copy that is gone, so that a late batch cannot open it again. */
   dropRecords(segmentId, status) {
     const copy = this.folder.copies.get(keyOf(segmentId));
-    if (copy) this.save({ ...emptyCopy(segmentId, copy.span.start), status, move: copy.move });
+    if (copy) this.save({ ...emptyCopy(segmentId, copy.span.start, status), move: copy.move });
   }
 
   /** [TGT-15] Serve only records that stay: those below the seal, or below the committed end. */
@@ -386,7 +468,10 @@ class Store {
       const span = below(segment.seal.end);
       if (span.records.length > 0) this.send(sender, { type: "Served", ...about, span });
     } else if (this.isPrimary(segment) && copy.status === "open") {
-      this.send(sender, { type: "Served", ...about, span: below(this.committedEnd(segment)) });
+      const committed = this.committedEnd(segment);
+      // [TGT-62] An empty answer would mean "caught up", and the cursor would pass later records.
+      if (start > committed) this.send(sender, { type: "PastEnd", ...about });
+      else this.send(sender, { type: "Served", ...about, span: below(committed) });
     } else {
       this.send(sender, { type: "Closed", ...about });
     }
@@ -406,17 +491,23 @@ class Store {
   }
 
   /** [TGT-17] Report each copy that is not removed. */
-  onListCopies(sender) {
+  onListCopies(sender, { request }) {
     const copies = [];
     for (const { id, status, span, size, move } of this.folder.copies.values()) {
       if (status !== "removed") copies.push([id, { status, end: endOf(span), size, move }]);
     }
-    this.send(sender, { type: "Inventory", disk: this.disk, copies });
+    this.send(sender, { type: "Inventory", disk: this.disk, copies, request });
   }
 
   /** [TGT-24] Tell a vnode that the disk which it knows is gone. */
   onCheckDisk(sender, { disk }) {
     if (!same(disk, this.disk)) this.send(sender, { type: "Formatted", old: disk, new: this.disk });
+  }
+
+  /** [TGT-55] Vote for a proposed head, but never in the name of a lost disk. */
+  onProbe(sender, { disk, proposal }) {
+    if (same(disk, this.disk)) this.send(sender, { type: "Present", disk, proposal });
+    else this.onCheckDisk(sender, { disk });
   }
 }
 
@@ -442,7 +533,8 @@ async function main() {
     } else {
       sends = store.step(src, body);
     }
-    const done = { type: "Done", in_reply_to: body.msg_id, sends };
+    // The first answer tells the harness the revision. It then sends an `Init` of that revision.
+    const done = { type: "Done", in_reply_to: body.msg_id, sends, revision: REVISION };
     process.stdout.write(`${encode({ src: dest, dest: "harness", body: done })}\n`);
   }
 }
