@@ -12,21 +12,24 @@ from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import actions, wording
-from malachi_model.checker.model.network.codecs import BRIEF, Step, message_id_text
+from malachi_model.checker.model.network.codecs import BRIEF_OF, Step, message_id_text
 from malachi_model.checker.model.network.copy_invariants import excess_losses
 from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.network.revisions import FIRST, LATEST, why_unknown
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import request_name, segment_name
 from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.checker.model.revision1.defects import defect_roles_in
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import controlplane
-from malachi_model.reference.target.messages import Produce, Result
+from malachi_model.reference.target.messages import Parts, Produce, Result
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Page, Placement
@@ -55,19 +58,30 @@ class Script(NamedTuple):
 
 def case_of_run(run: Run, heading: Heading, defect: str | None = None) -> TargetCase:
     """Return the case that plays a run again, and expects its breach if it has one."""
+    codecs = BRIEF_OF[run.player.network.layout.revision]
     steps = tuple(
-        {"about": wording.line_text(line, message), **fields(BRIEF.of(Step).encode(line), "step")}
+        {"about": wording.line_text(line, message), **fields(codecs.of(Step).encode(line), "step")}
         for line, message in run.lines()
     )
     breaches = run.player.breaches
     breaks = case_types.Breaks(breaches[0].invariant, len(steps)) if breaches else None
-    layout = fields(BRIEF.of(Layout).encode(run.player.network.layout), "target")
+    layout = fields(codecs.of(Layout).encode(run.player.network.layout), "target")
     return TargetCase(heading, layout, steps, breaks, defect)
+
+
+def revision_of(case: TargetCase) -> int:
+    """Return the revision of the protocol that a case is written for. Raises MalformedError."""
+    revision = case.layout.get("revision", FIRST)
+    if (reason := why_unknown(revision)) is not None:
+        raise MalformedError(f"target: {reason}")
+    assert isinstance(revision, int)
+    return revision
 
 
 def script_of(case: TargetCase) -> Script:
     """Read the cluster and the steps of a case. Raises MalformedError."""
-    layout: Layout = BRIEF.of(Layout).decode(dict(case.layout), "target")
+    codecs = BRIEF_OF[revision_of(case)]
+    layout: Layout = codecs.of(Layout).decode(dict(case.layout), "target")
     if (flaw := next(_flaws_of(layout), None)) is not None:
         raise MalformedError(flaw)
     steps, replies = [], {}
@@ -76,8 +90,8 @@ def script_of(case: TargetCase) -> Script:
         try:
             text(term.pop("about", ""), "about")
             if term.get("type") == actions.Ask.__name__ and "reply" in term:
-                replies[number] = BRIEF.of(Result).decode(term.pop("reply"), "reply")
-            steps.append(BRIEF.of(Step).decode(term, "step"))
+                replies[number] = codecs.of(Result).decode(term.pop("reply"), "reply")
+            steps.append(codecs.of(Step).decode(term, "step"))
             _check_suspects(steps[-1], layout)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
@@ -105,6 +119,8 @@ def _flaws_of(layout: Layout) -> Iterator[str]:  # noqa: C901 - one case for eac
         yield "target.settings.first_ring must name one or more of the vnodes in tokens"
     if any(disk.id < 0 for disk in settings.first_disks):
         yield "target.settings.first_disks: the id of a disk must not be negative"
+    if any(disk.id < 0 for disk in layout.newcomers):
+        yield "target.newcomers: the id of a disk must not be negative"
     yield from (f"target.settings.{flaw}" for flaw in _flaws_of_settings(layout))
     for name, count in Counter(old.name for old in layout.topics).items():
         if count > 1:
@@ -127,20 +143,35 @@ def _flaws_of_settings(layout: Layout) -> Iterator[str]:
     for name, ticks in {"patience": settings.patience, "timeout": settings.timeout}.items():
         if not 0 <= ticks <= MOST_TICKS:
             yield f"{name} must be from 0 to {MOST_TICKS:,}"
+    for name, ticks in {
+        "grace": settings.grace,
+        "healing_patience": settings.healing_patience,
+    }.items():
+        if ticks > MOST_TICKS:
+            yield f"{name} must be at most {MOST_TICKS:,}"
     for broker in sorted({*settings.attributes} - {*layout.brokers}):
         yield f"attributes: {unknown('broker', broker, layout.brokers)}"
+    for disk in layout.newcomers:
+        if disk.broker in settings.attributes:
+            yield f"attributes: {disk.broker} is a newcomer, so its AddBroker has to name them"
 
 
 def roles_of(case: TargetCase) -> Roles:
     """Return the roles of a case, with its defect if it names one. Raises MalformedError."""
+    revision = revision_of(case)
     if case.defect is None:
-        return Roles()
+        return roles_in(revision)
     defect = target_defect_named(case.defect)
     if defect is None:
         names = [each.name for each in TARGET_DEFECTS]
         listing = "malachi-model defects --protocol target"
         raise MalformedError(unknown("defect of the target", case.defect, names, listing))
-    return defect.roles
+    roles = defect_roles_in(revision, defect)
+    if roles is None:
+        raise MalformedError(
+            f"{defect.name} is not in revision {revision} of the protocol: name revision {LATEST}"
+        )
+    return roles
 
 
 # Playing.
@@ -291,9 +322,16 @@ def _wrong_replies(
             yield case_types.CaseMismatch(number, taken[number - 1].said, "reply", wanted, got)
 
 
+def _is_stored(result: Result | None) -> bool:
+    """Whether a result acknowledges a batch, or a part of it."""
+    if isinstance(result, Parts):
+        return any(isinstance(part.result, Placement) for part in result.parts)
+    return isinstance(result, Placement)
+
+
 def _summary_of(player: Player, notes: Sequence[str]) -> case_types.WriteSummary:
     calls = player.truth.calls.values()
     writes = [call.result for call in calls if isinstance(call.operation, Produce)]
-    succeeded = sum(isinstance(each, Placement) for each in writes)
+    succeeded = sum(map(_is_stored, writes))
     is_empty = all(call.result is None or isinstance(call.result, Refusal) for call in calls)
     return case_types.WriteSummary(len(writes), succeeded, is_empty, tuple(notes))
