@@ -20,8 +20,13 @@ from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import CLIENTS, MOST_MESSAGES, Serve, Service
 from malachi_model.checker.model.network.victims import Victims
-from malachi_model.checker.model.network.workload import Workload
-from malachi_model.reference.target.messages import Message, Operate, Operation, Unavailable
+from malachi_model.reference.target.messages import (
+    CheckHealth,
+    Message,
+    Operate,
+    Operation,
+    Unavailable,
+)
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker
 
@@ -49,7 +54,7 @@ class Drawer:
         self.mix = mix
         self.cuts_links = cuts_links
         """Whether links may stay cut. A frontend with another `patience` need not pass that."""
-        self.workload = Workload(dice, player.truth, mix.names, mix.kinds, mix.focus.produce_weight)
+        self.workload = mix.workload(dice, player.truth)
         self.script: list[Action | Serve] = []
         """What was drawn. Played again, it gives the same run."""
         self.was_due = False
@@ -68,7 +73,7 @@ class Drawer:
         """The nodes that are paused and the links that are cut, and until which step."""
         self._restarts: dict[Address, int] = {}
         self._suspected: dict[Broker, int] = {}
-        self._victims = Victims(dice, player, is_reckless=mix.is_reckless)
+        self._victims = Victims(dice, player, mix)
 
     def play(self) -> None:
         """Play the run. Raises BreachError at its first breach."""
@@ -90,7 +95,7 @@ class Drawer:
     def _play_opening(self) -> None:
         """Serve some requests one by one. Under faults, few runs would get as far as they lead."""
         client, frontend = self._clients[0], self.layout.frontends[0]
-        for kind in self.mix.focus.opening:
+        for kind in self.mix.opening:
             request = self.player.next_request(client)
             operation = self.workload.of_kind(kind, request, self.mix.names[0])
             action: Action | None = Ask(request, frontend, operation)
@@ -120,7 +125,7 @@ class Drawer:
         self._arrivals.clear()
         self._late.clear()
         self._restart_all()
-        self._ask()
+        self._ask(CheckHealth() if mix.trusts_health else None)
         loss_at = dice.randrange(steps // 2, steps) if loses_disk else None
         for count in range(steps):
             self._step += 1
@@ -246,7 +251,7 @@ class Drawer:
         self._do(Ask(request, frontend, operation or self.workload.draw(request)))
 
     def _tick(self) -> None:
-        """Fire the timers of all coordinators, of all frontends, or of one node."""
+        """Fire the timers of all coordinators, of all frontends, of all stores, or of one node."""
         dice, layout = self.dice, self.layout
         self._do(Elapse(dice.choice((1, 10, 40))))
         nodes: tuple[Address, ...] = layout.coordinators
@@ -254,7 +259,7 @@ class Drawer:
             vnodes = sorted(layout.settings.tokens)
             store = dice.choice(layout.brokers)
             single = (dice.choice([*layout.frontends, *layout.coordinators, *vnodes, store]),)
-            nodes = layout.frontends if dice.chance(0.4) else single
+            nodes = dice.choices((layout.frontends, layout.brokers, single), (4, 2, 5))[0]
         for node in nodes:
             if node not in self.network.stopped and self._held_until.get(node, 0) <= self._step:
                 self._do(Fire(node, self._suspects()))

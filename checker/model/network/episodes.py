@@ -20,19 +20,21 @@ from malachi_model.checker.model.network.actions import (
     SetClock,
     Stop,
 )
-from malachi_model.checker.model.network.mixes import FAULTS, Dice, Mix
+from malachi_model.checker.model.network.mixes import FAULTS, Dice, Mix, kinds_for
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
 from malachi_model.checker.model.network.traffic import Link, Traffic
 from malachi_model.checker.model.network.victims import Victims
-from malachi_model.checker.model.network.workload import SHORT_BATCHES, Workload
-from malachi_model.reference.target.messages import Operation, Roll
+from malachi_model.checker.model.network.workload import SHORT_BATCHES
+from malachi_model.reference.target.messages import Operation, RetireBroker, Roll
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker
 
 BATCHES = (SHORT_BATCHES, SHORT_BATCHES, (1, 2, 3, 5, 9), (1, 2, 6, 20, 40, 70))
 """The lengths of batches. Each run has one of these lists."""
 DAY_MS = 86_400_000
+OUTAGES = (10, 10, 12, 18, 34)
+"""For how many ticks a long outage lasts. Each is longer than any timeout of a run."""
 
 
 class Episodes:
@@ -45,11 +47,11 @@ class Episodes:
         self.layout = player.network.layout
         self.brokers = self.layout.brokers
         self.mix = mix
-        self.workload = Workload(dice, player.truth, mix.names, mix.kinds, mix.focus.produce_weight)
+        self.workload = mix.workload(dice, player.truth)
         self.workload.batches = dice.choice(BATCHES)
         if "reshape" in mix.focus.opening and dice.chance(0.25):
             self.workload.batches = BATCHES[-1]  # a child has to pass many records of its parent
-        self.victims = Victims(dice, player, is_reckless=mix.is_reckless)
+        self.victims = Victims(dice, player, mix)
         self.traffic = Traffic(dice, player, mix.slow)
         self.script = self.traffic.script
         """What was drawn. Played again, it gives the same run."""
@@ -66,7 +68,11 @@ class Episodes:
             self._ask_and_overtake: 1.5 + 20 * focus.asking,
             self._ask_twice: 15 * focus.asking,
             self._ask_at_once: 8 * focus.asking,
+            self._ask_around_a_write: 10 * focus.asking,
+            self._ask_and_renew_heads: 0.7,
+            self._ask_into_an_outage: 0.5,
             self._ask_in_series: 0.4,
+            self._tick_the_stores: 1.0,
             self._tick_a_frontend: 1.5,
             self._tick_any_node: 0.6,
             self._coordinate: 4 * focus.coordinating,
@@ -79,10 +85,12 @@ class Episodes:
             self._overtake: 0.5,
             self._suspect_in_turn: focus.coordinating * self._spares(),
         }
+        if self.mix.trusts_health:
+            usual[self._wait_for_health] = 3.0
         return {each: weight * self.dice.choice((0.3, 1, 1, 3)) for each, weight in usual.items()}
 
     def _spares(self) -> int:
-        return len(self.brokers) - self.layout.settings.replicas
+        return len(self.layout.settings.first_disks) - self.layout.settings.replicas
 
     # Whole runs.
 
@@ -91,10 +99,13 @@ class Episodes:
         dice = self.dice
         if dice.chance(0.4):
             dice.choice((self._partition, self._write_to_a_minority))()
-        for kind in self.mix.focus.opening * dice.choice((0, 1, 1, 2)):
+        for kind in self.mix.opening * dice.choice((0, 1, 1, 2)):
             self._ask_and_overtake(kind)
-        if self.layout.settings.replicas > 2 and dice.chance(0.15 + 0.15 * self._spares()):  # noqa: PLR2004 - one may go
-            self._lose_brokers_in_turn()
+        if self.layout.settings.replicas > 2:  # noqa: PLR2004 - one may go
+            if self.mix.trusts_health:
+                self._lose_brokers_by_health()
+            elif dice.chance(0.15 + 0.15 * self._spares()):
+                self._lose_brokers_in_turn()
         self._play_episodes(max(100, dice.randint(250, 720) - len(self.script)))
         self._end_faults()
 
@@ -103,13 +114,19 @@ class Episodes:
         dice = self.dice
         self.traffic.take_over(actions)
         last = self.player.played[-1] if self.player.played else None
+        if last is not None and last.node is not None and dice.chance(0.12):
+            self._outage_around(last.node)
         self.traffic.flow()
         if last is not None and last.node is not None:
             aimed = (self._fault, self._partition, self._release, self._repeat)
             for episode in dice.sample(aimed, dice.randint(0, 2)):
                 episode(last.node)
-        for _ in range(dice.randint(0, 2)):
-            dice.choice((self._probe, self._ask, self._overtake, self.traffic.repeat_each_kind))()
+        sequels = (
+            *(self._probe, self._ask, self._overtake, self.traffic.repeat_each_kind),
+            *(self._ask_around_a_write, self._ask_and_renew_heads),
+        )
+        for _ in range(dice.randint(0, 3)):
+            dice.choice(sequels)()
         self._play_episodes(dice.choice((30, 100, 250)))
         self._end_faults()
 
@@ -256,6 +273,39 @@ class Episodes:
             self._tick([frontend], self._suspects())
         traffic.release(late)
 
+    def _ask_around_a_write(self) -> None:
+        """Let two equal requests overlap at one frontend, with a write between their beginnings.
+
+        What the first has learned by then is too old for the second.
+        """
+        dice, traffic = self.dice, self.traffic
+        if dice.chance(0.4):
+            self._roll()
+        kind = dice.choice(("consume", dice.choice(self.workload.kinds)))
+        frontend, earlier = dice.choice(self.layout.frontends), len(traffic.held)
+        first = self.player.truth.calls[self._send(kind, frontend)].operation
+        traffic.flow(dice.choice((2, 2, 4, dice.randint(1, 8))))  # mostly, a reply is under way
+        traffic.hold_all()
+        late = traffic.held[earlier:]
+        for write in dice.choice((["produce"], ["produce"], ["roll", "produce"], [kind, None])):
+            self._ask(write)
+        self._send(first, frontend)
+        traffic.flow(dice.choice((1, 1, 3)))
+        traffic.release(late)
+
+    def _ask_and_renew_heads(self) -> None:
+        """Follow any requests with a roll and a produce: much shows only in the next head."""
+        for kind in self.dice.sample(kinds_for(self.layout), self.dice.randint(1, 3)):
+            self._ask(kind)
+        self._roll()
+        self._ask("produce")
+
+    def _ask_into_an_outage(self) -> None:
+        """Let a long outage begin at any point of a request."""
+        self._send(self.dice.choice(self.workload.kinds))
+        self.traffic.flow(self.dice.choice((1, 2, 2, 3, 4, self.dice.randint(5, 14))))
+        self._outage_around(self.player.played[-1].node or self._any_node())
+
     def _ask_at_once(self) -> None:
         for _ in range(self.dice.choice((2, 2, 3, 6))):
             self._send()
@@ -313,15 +363,15 @@ class Episodes:
             self.traffic.do(Fire(frontend))
         self.traffic.hold_all()
 
+    def _tick_the_stores(self) -> None:
+        self._tick(self.brokers, frozenset())
+
     def _tick_any_node(self) -> None:
         dice = self.dice
         if dice.chance(0.15):
             self.traffic.do(Elapse(dice.choice((100, 100 * DAY_MS))))
-        if dice.chance(0.4):
-            self._tick(sorted(self.layout.settings.tokens), self._suspects())
-            return
-        stores = self.brokers if dice.chance(0.5) else [self.victims.broker()] * 6
-        self._tick(stores, self._suspects())
+        vnodes = sorted(self.layout.settings.tokens) * dice.choice((1, 1, 3))
+        self._tick(vnodes if dice.chance(0.6) else [self.victims.broker()] * 6, self._suspects())
 
     def _coordinate(self) -> None:
         """Let one coordinator work for some ticks, or two that suspect different brokers."""
@@ -344,7 +394,7 @@ class Episodes:
         for _ in range(dice.randint(2, 3)):
             self.traffic.draw_anew()
             coordinator, suspects = dice.choice(self.layout.coordinators), self._suspects(1)
-            for _ in range(dice.randint(3, 6)):
+            for _ in range(dice.randint(3, 6) + min(self.layout.settings.grace, 3)):
                 self._tick([coordinator], suspects)
         self.traffic.repeat_each_kind()
 
@@ -365,6 +415,22 @@ class Episodes:
         outward: set[Link] = {(node, other) for other in others}
         inward: set[Link] = {(other, node) for other in others}
         self.traffic.cut = dice.choice((outward, inward, inward, outward | inward))
+
+    def _outage_around(self, node: Address) -> None:
+        """Let a node tick for long, while its links lose everything, or those of another node."""
+        dice, traffic, nodes = self.dice, self.traffic, list(self.network.nodes)
+        if dice.chance(0.7 if node in self.layout.coordinators else 0.3):
+            self._partition(self._any_node())
+        else:
+            self._isolated, traffic.cut = node, {(node, other) for other in nodes}
+        traffic.hold_all()
+        suspects = self._suspects()
+        for _ in range(dice.choice(OUTAGES)):
+            self._tick([node], suspects)
+        for message_id in [each for each in traffic.held if (each.sender, each.to) in traffic.cut]:
+            traffic.held.remove(message_id)
+            traffic.do(Drop(message_id))
+        self._reconnect()
 
     def _reconnect(self) -> None:
         self.traffic.cut, self._isolated = set(), None
@@ -434,11 +500,47 @@ class Episodes:
             dead = frozenset(self.brokers) & self.network.stopped
             others = (*self.layout.frontends, *sorted(self.layout.settings.tokens))
             self._tick([node for node in others if dice.chance(0.7)], dead)
-            for _ in range(7):
+            for _ in range(7 + (self.layout.settings.grace if dead else 0)):
                 self.traffic.draw_anew()
                 self._tick(self.layout.coordinators[:1], dead)
         self.traffic.lagging = lagging
         self._ask("produce")
+
+    def _lose_brokers_by_health(self) -> None:
+        """Take one disk after the other, each at any time after a yes of `CheckHealth`."""
+        dice, victims = self.dice, self.victims
+        self.traffic.lagging = []
+        for _ in range(dice.choice((2, 2, 3))):
+            if dice.chance(0.7):
+                self._ask("produce")
+            self._wait_for_health()
+            self._play_episodes(dice.choice((0, 0, 1, 40)))
+            has_spare = len(self.brokers) - len(self.network.dead) > self.layout.settings.replicas
+            draw_loss = victims.death if has_spare and dice.chance(0.5) else victims.lost_disk
+            if (loss := draw_loss(victims.broker())) is None:
+                return
+            self.traffic.do(loss)
+
+    def _wait_for_health(self) -> None:
+        """Do as an operator: replace the dead brokers, and ask until healing has finished."""
+        dice, layout, network = self.dice, self.layout, self.network
+        self._reconnect()
+        self._restart_all()
+        dead = frozenset(self.brokers) & network.dead
+        if dead and dice.chance(0.9):
+            for disk in layout.newcomers:
+                if disk.broker not in dead:
+                    self._ask(self.workload.joining(disk.broker))
+            for broker in sorted(dead):
+                self._ask(RetireBroker(broker))
+        for _ in range(5):
+            self._ask("health")
+            if self.victims.is_loss_permitted():
+                return
+            self._tick([each for each in sorted(layout.settings.tokens) if dice.chance(0.4)], dead)
+            for _ in range(dice.randint(1, 3)):
+                self.traffic.draw_anew()
+                self._tick(layout.coordinators[:1], dead)
 
     def _restart_all(self) -> None:
         for node in sorted(self.network.stopped - self.network.dead):

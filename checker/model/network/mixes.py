@@ -4,15 +4,17 @@ A run that has a little of everything seldom brings two rare things together. So
 one part of the protocol, and hold back a few kinds of messages of that part.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeVar
 
 from malachi_model.checker.model.network.new_settings import with_new_settings_drawn
 from malachi_model.checker.model.network.nodes import Layout, OldTopic
+from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.checker.model.network.service import LEAST_PATIENCE, LEAST_TIMEOUT
-from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.checker.model.network.truth import Truth
+from malachi_model.checker.model.network.workload import FIRST_KINDS, KINDS, Contents, Workload
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Disk, Policy, Settings
 from malachi_model.spec.maps import Map
@@ -47,6 +49,8 @@ class Focus:
     """The kinds of requests with which half of its runs begin, before any fault."""
     spreading: float = 0.5
     """The share of the policies that spread copies over racks."""
+    newcomers: tuple[int, ...] = (0,)
+    """How many further stores run, and can join."""
 
 
 CLOSING = Focus(
@@ -55,18 +59,19 @@ CLOSING = Focus(
     messages=(
         *("Append", "Replicate", "Holds", "Fence", "Fenced", "SendTail", "Tail", "RecordSeal"),
         *("Stored", "Absent", "Closed", "Locate", "Read", "Served", "View", "Request"),
+        *("Probe", "Present"),
     ),
     asking=0.12,
     coordinating=0.3,
 )
 READING = Focus(
-    kinds=("consume", "reshape", "roll"),
+    kinds=("consume", "reshape", "roll", "keys", "follow", "wild"),
     faults=("crash", "partition"),
     messages=("Append", "Replicate", "Fence", "Fenced", "RecordSeal", "Read", "Served", "View"),
     asking=0.14,
     coordinating=0.3,
     produce_weight=5,
-    opening=("produce", "reshape", "produce", "produce"),
+    opening=("keys", "reshape", "produce", "keys"),
 )
 HEALING = Focus(
     kinds=("roll",),
@@ -79,29 +84,44 @@ HEALING = Focus(
     spreading=0.75,
 )
 OPERATING = Focus(
-    kinds=("topic", "commit", "bind", "vnode", "reshape"),
+    kinds=("topic", "progress", "bind", "vnode", "reshape"),
     faults=("crash", "pause", "disk"),
     messages=(
         *("Operate", "Forward", "Decided", "View", "OpenSegment", "Request", "Fence", "Append"),
-        *("Handover", "Joined", "Moved", "Formatted"),
+        *("Handover", "Joined", "Moved", "Formatted", "Present"),
     ),
     asking=0.16,
     coordinating=0.15,
     vnodes=(1, 2, 3, 4),
     timeouts=(1, 1, 2, 4, 8),
     produce_weight=4,
-    opening=("commit", "produce"),
+    opening=("produce", "progress"),
 )
+REPLACING = Focus(
+    kinds=("broker", "health", "roll", "vnode"),
+    faults=("disk", "death", "crash"),
+    messages=(
+        *("Members", "Forward", "Audit", "Audited", "Inventory", "Handover", "Formatted"),
+        *("Probe", "Present", "Tail", "MoveReplica"),
+    ),
+    asking=0.08,
+    coordinating=0.6,
+    vnodes=(1, 2, 2, 3),
+    produce_weight=3,
+    opening=("produce", "broker"),
+    spreading=0.75,
+    newcomers=(1, 1, 2),
+)
+PARTS = (CLOSING, READING, HEALING, OPERATING, REPLACING)
 EVERYTHING = Focus(
     kinds=(),
     faults=(),
-    messages=tuple(
-        sorted({each for it in (CLOSING, READING, HEALING, OPERATING) for each in it.messages})
-    ),
+    messages=tuple(sorted({each for it in PARTS for each in it.messages})),
     asking=0.07,
     coordinating=0.45,
     spares=(0, 0, 1, 1, 2),
     vnodes=(1, 1, 2, 3),
+    newcomers=(0, 0, 1),
 )
 FOCUSES = (
     READING,
@@ -114,7 +134,11 @@ FOCUSES = (
     OPERATING,
     EVERYTHING,
     EVERYTHING,
+    REPLACING,
+    REPLACING,
 )
+FORERUNNERS = {"keys": "produce", "progress": "commit"}
+"""What a run of revision 1 asks for in the place of a later kind."""
 
 
 class Dice(Random):
@@ -129,7 +153,7 @@ class Dice(Random):
         return options[int(self.random() * len(options))]
 
 
-def draw_layout(dice: Dice, focus: Focus) -> Layout:
+def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
     """Draw the nodes and the settings of a cluster."""
     replicas = dice.choice((1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5))
     brokers = [Broker(f"b{n + 1}") for n in range(replicas + dice.choice(focus.spares))]
@@ -161,18 +185,31 @@ def draw_layout(dice: Dice, focus: Focus) -> Layout:
         else 0,
         next_segment=dice.choice((9, 99, 255, 1 << 16)) if is_old else 0,
     )
-    return Layout(
+    layout = Layout(
         settings,
         frontends=("f1", "f2", "f3")[: dice.choice((1, 2, 2, 2, 3))],
         coordinators=("c1", "c2")[: dice.choice((1, 2))],
         topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(0.25) else (first,),
+        revision=revision,
     )
+    if revision == FIRST:
+        return layout
+    # With the default periods, few runs would be long enough for a move.
+    settings = replace(
+        settings,
+        grace=dice.choice((0, 0, 0, 0, 1, 1, 2, 3, settings.grace)),
+        healing_window=dice.choice((1, 2, settings.healing_window)),
+        healing_patience=dice.choice((1, 1, 2, settings.healing_patience)),
+    )
+    numbers = range(len(brokers), len(brokers) + dice.choice(focus.newcomers))
+    newcomers = tuple(Disk(Broker(f"b{n + 1}"), 0) for n in numbers)
+    return replace(layout, settings=settings, newcomers=newcomers)
 
 
 def widened(dice: Dice, layout: Layout) -> Layout:
     """Return a cluster that often has more spares, longer segments, and the default timeouts."""
     settings = layout.settings
-    if dice.chance(0.25):
+    if dice.chance(0.25) and not layout.newcomers:
         spare = Broker(f"b{len(layout.brokers) + 1}")
         attributes = settings.attributes.set(spare, Map(rack=dice.choice("abc")))
         disks = (*settings.first_disks, Disk(spare, 0))
@@ -223,15 +260,36 @@ class Mix:
     """The share of the requests whose messages are often late and repeated."""
     is_reckless: bool
     """Whether it may lose more disks than the protocol survives."""
+    opening: tuple[str, ...] = ()
+    trusts_health: bool = False
+    """Whether it loses a disk only by a yes of `CheckHealth`, and then whatever the disks hold."""
+    contents: Contents = field(default_factory=Contents)
+
+    def workload(self, dice: Dice, truth: Truth) -> Workload:
+        """Return what draws the requests of this run."""
+        workload = Workload(dice, truth, self.names, self.kinds, self.focus.produce_weight)
+        workload.contents = self.contents
+        return workload
+
+
+def kinds_for(layout: Layout, kinds: Iterable[str] = KINDS) -> tuple[str, ...]:
+    """Return some kinds of requests, as far as the revision of a cluster has them."""
+    if layout.revision != FIRST:
+        return tuple(kinds)
+    earlier = (FORERUNNERS.get(kind, kind) for kind in kinds)
+    return tuple(kind for kind in earlier if kind == "produce" or kind in FIRST_KINDS)
 
 
 def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
     """Draw the kinds of requests and faults of a run, and how unreliable its network is."""
     others = 0.45 if focus is EVERYTHING else 0.08
+    wanted = kinds_for(layout, focus.kinds)
+    known = FIRST_KINDS if layout.revision == FIRST else KINDS
+    kinds = tuple(each for each in known if dice.chance(0.8 if each in wanted else others))
     return Mix(
         focus=focus,
         names=NAMES if len(layout.topics) > 1 or dice.chance(0.2) else NAMES[:1],
-        kinds=tuple(each for each in KINDS if dice.chance(0.8 if each in focus.kinds else others)),
+        kinds=kinds,
         faults=tuple(
             each for each in FAULTS if dice.chance(0.6 if each in focus.faults else others)
         ),
@@ -242,4 +300,6 @@ def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
         ticking=dice.choice((0.01, 0.03, 0.06)),
         lingering=dice.choice((0.0, 0.2, 0.4)),
         is_reckless=dice.chance(0.06),
+        opening=kinds_for(layout, focus.opening),
+        trusts_health="health" in kinds and dice.chance(0.7 if focus is REPLACING else 0.2),
     )

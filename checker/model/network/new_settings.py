@@ -16,6 +16,7 @@ DRAWN_BY_MEANING = frozenset(
     {
         *("first_disks", "replicas", "attributes", "tokens", "first_ring", "policies"),
         *("default_policy", "segment_max_bytes", "segment_max_age_ms", "patience", "timeout"),
+        *("grace", "healing_window", "healing_patience"),
     }
 )
 """The settings that `mixes.draw_layout` draws."""

@@ -11,12 +11,14 @@ from malachi_model.checker.model.network.mixes import (
     NAMES,
     Dice,
     Focus,
+    Mix,
     draw_layout,
     draw_mix,
     widened,
 )
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
@@ -64,18 +66,28 @@ class Run:
         ]
 
 
-def play_seed(seed: int, roles: Roles = Roles()) -> Run:
+def play_seed(seed: int, roles: Roles = Roles(), revision: int = LATEST) -> Run:
     """Draw and play the run of a seed, up to its first breach."""
-    dice = Dice(seed)
-    focus = dice.choice(FOCUSES)
-    layout = widened(dice, draw_layout(dice, focus))
-    player, who = Player(layout, roles), f"the random run of seed {seed}"
-    mix = draw_mix(dice, focus, layout)
-    is_fine = dice.chance(SHARE_OF_FINE_RUNS)
-    drawer = Drawer(dice, player, mix, cuts_links=True) if is_fine else Episodes(dice, player, mix)
-    with playing(player, who):
+    dice, layout, mix = draw_run(seed, revision)
+    player = Player(layout, roles)
+    drawer = drawer_of(dice, player, mix)
+    with playing(player, f"the random run of seed {seed}"):
         drawer.play()
     return Run(player, tuple(drawer.script), drawer.was_due)
+
+
+def draw_run(seed: int, revision: int = LATEST) -> tuple[Dice, Layout, Mix]:
+    """Draw the cluster and the mix of a seed's run. Return them with the dice for its steps."""
+    dice = Dice(seed)
+    focus = dice.choice(FOCUSES)
+    layout = widened(dice, draw_layout(dice, focus, revision))
+    return dice, layout, draw_mix(dice, focus, layout)
+
+
+def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | Episodes:
+    """Return what draws and plays the steps of a run."""
+    is_fine = dice.chance(SHARE_OF_FINE_RUNS)
+    return Drawer(dice, player, mix, cuts_links=True) if is_fine else Episodes(dice, player, mix)
 
 
 def focus_of(seed: int) -> Focus:

@@ -1,18 +1,23 @@
 """Draws what clients ask for. They may name any topic or range, also a retired or deleted one."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target.messages import (
+    AddBroker,
     AddVnode,
+    CheckHealth,
     Commit,
     Consume,
     Describe,
     GetCommitted,
+    LastPage,
     Operation,
     Produce,
+    RetireBroker,
     Roll,
     Unavailable,
 )
@@ -25,8 +30,11 @@ from malachi_model.spec.commands import (
     SealTopic,
     SplitRange,
 )
+from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
     START,
+    Attributes,
+    Broker,
     ConsumeCursor,
     Cursor,
     Group,
@@ -50,7 +58,7 @@ EXTRAS = (((b"h", b"v"),), Millis(7))
 """The headers and the timestamp that some batches have."""
 SHORT_BATCHES = (1, 1, 2, 3)
 GROUPS = (Group("g"), Group("h"))
-KINDS: Mapping[str, int] = {
+FIRST_KINDS: Mapping[str, int] = {
     "consume": 5,
     "roll": 2,
     "reshape": 3,
@@ -61,7 +69,42 @@ KINDS: Mapping[str, int] = {
     "vnode": 2,
     "wrong": 1,
 }
-"""The kinds of requests that a run may have beside produces, each with its weight."""
+"""The kinds of revision 1. A saved phase of service names them, so their draws must not change."""
+LATER_KINDS: Mapping[str, int] = {
+    "keys": 5,
+    "follow": 3,
+    "progress": 3,
+    "wild": 1,
+    "broker": 2,
+    "health": 1,
+}
+KINDS = {**FIRST_KINDS, **LATER_KINDS}
+"""The kinds of requests that a run may have beside produces of one key, each with its weight."""
+
+
+@dataclass(frozen=True)
+class Contents:
+    """Draws the values that a request only carries. These are short, so that a run reads well."""
+
+    def key(self, dice: "Random") -> bytes | None:
+        """Draw the key of a record."""
+        return dice.choice(KEYS)
+
+    def record(self, _dice: "Random", plain: Record, /) -> Record:
+        """Return a record with the key of a plain one. Different values have to stay different."""
+        return plain
+
+    def group(self, dice: "Random") -> Group:
+        """Draw a consumer group, mostly the same."""
+        return GROUPS[0] if dice.random() < 0.8 else GROUPS[1]  # noqa: PLR2004
+
+    def page_size(self, dice: "Random") -> int:
+        """Draw the most records that a consumer asks for."""
+        return dice.choice((1, 2, 100))
+
+    def attributes(self, _dice: "Random", rack: str, /) -> Attributes:
+        """Return the attributes of a broker that joins in a rack."""
+        return Map(rack=rack)
 
 
 class Workload:
@@ -82,6 +125,7 @@ class Workload:
         self.weights = [produce_weight, *(KINDS[kind] for kind in kinds)]
         self.batches: Sequence[int] = SHORT_BATCHES
         """The lengths from which that of a batch is drawn."""
+        self.contents = Contents()
 
     def draw(self, request: RequestId) -> Operation:
         """Draw the operation of a request."""
@@ -97,7 +141,7 @@ class Workload:
             return DeleteTopic(name)  # a sealed topic would leave the rest of the run idle
         return self.of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
 
-    def of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: PLR0911 - one case for each kind
+    def of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: C901, PLR0911, PLR0912 - one case for each kind
         """Draw an operation of one of the `KINDS`, or a produce."""
         dice = self.dice
         match kind:
@@ -105,7 +149,7 @@ class Workload:
                 return self.produce(request, name)
             case "consume":
                 range_id = self._range(name)
-                return Consume(range_id, self._cursor(range_id), dice.choice((1, 2, 100)))
+                return Consume(range_id, self._cursor(range_id), self.contents.page_size(dice))
             case "roll":
                 return Roll(self._range(name))
             case "reshape":
@@ -125,15 +169,42 @@ class Workload:
                 vnodes = sorted(self.truth.settings.tokens)
                 waiting = [each for each in vnodes if each not in self.truth.joined]
                 return AddVnode(dice.choice(waiting if waiting and self._chance(0.8) else vnodes))
+            case "keys":
+                keys = [self.contents.key(dice) for _ in range(1 + dice.choice(self.batches))]
+                return self._batch(request, name, keys)
+            case "follow":
+                return self._follow(name)
+            case "progress":
+                return self._commit_progress(name)
+            case "wild":
+                return self._beyond_the_end(name)
+            case "broker":
+                return self._change_of_brokers()
+            case "health":
+                return CheckHealth()
             case _:
                 return self._wrong(name)
 
     def produce(self, request: RequestId, name: TopicName) -> Produce:
-        """Draw a batch. Its values say which request sent them first."""
-        key, count = self.dice.choice(KEYS), self.dice.choice(self.batches)
-        values = (f"{request.client}.{request.number}.{place}" for place in range(count))
+        """Draw a batch with one key."""
+        key, count = self.contents.key(self.dice), self.dice.choice(self.batches)
+        return self._batch(request, name, [key] * count)
+
+    def _batch(self, request: RequestId, name: TopicName, keys: Sequence[bytes | None]) -> Produce:
+        """Draw a record for each key. The values say which request sent them first."""
         extras = EXTRAS if self._chance(0.1) else ((), Millis(0))
-        return Produce(name, tuple(Record(key, value.encode(), *extras) for value in values))
+        plain = [
+            Record(key, f"{request.client}.{request.number}.{place}".encode(), *extras)
+            for place, key in enumerate(keys)
+        ]
+        return Produce(name, tuple(self.contents.record(self.dice, each) for each in plain))
+
+    def joining(self, broker: Broker) -> AddBroker:
+        """Draw the request that lets a broker join with its disk, mostly in a rack."""
+        disk = self.truth.stores[broker].disk
+        if self._chance(0.1):
+            return AddBroker(disk)
+        return AddBroker(disk, self.contents.attributes(self.dice, self.dice.choice("abcf")))
 
     def read_of_the_end(self) -> Consume:
         """Draw a consume that has to get the last acknowledged record of a range."""
@@ -158,19 +229,74 @@ class Workload:
 
     def _cursor(self, range_id: RangeId) -> ConsumeCursor:
         """Draw the start, or a cursor that a page of this range has brought."""
-        cursors = [
-            call.result.cursor
-            for call in self.truth.calls.values()
-            if isinstance(call.result, Page)
-            and isinstance(call.operation, Consume)
-            and call.operation.range_id == range_id
-        ]
+        cursors = [page.cursor for read, page in self._pages() if read == range_id]
         if self._chance(0.3):
             # A consumer that has followed the range, and lacks at most its last record.
             return self._near_the_end(range_id, self.dice.randint(0, 1))
         if not cursors or self._chance(0.2):
             return START
         return cursors[-1] if self._chance(0.7) else self.dice.choice(cursors)
+
+    def _pages(self) -> list[tuple[RangeId, Page]]:
+        """Return each page that a consumer has got, with its range. The latest is last."""
+        return [
+            (call.operation.range_id, call.result)
+            for call in self.truth.calls.values()
+            if isinstance(call.result, Page) and isinstance(call.operation, Consume)
+        ]
+
+    def _follow(self, name: TopicName) -> Consume:
+        """Draw the next request of a consumer that reads a range out, and then a successor."""
+        dice, size = self.dice, self.contents.page_size(self.dice)
+        pages = [(read, page) for read, page in self._pages() if read.topic == name]
+        if pages and self._chance(0.7):
+            range_id, page = pages[-1]
+            if isinstance(page, LastPage) and page.successors:
+                successor = dice.choice(page.successors)
+                return Consume(successor.range_id, successor.cursor, size)
+            return Consume(range_id, page.cursor, size)
+        topic = self.truth.topic(name)
+        retired = [each for each in sorted(topic.metadata.ranges) if not topic.is_active(each)]
+        range_id = dice.choice(retired) if retired else self._range(name)
+        return Consume(range_id, self._near_the_end(range_id, dice.choice((0, 0, 1))), size)
+
+    def _cursor_by_an_end(self, range_id: RangeId, distance: int) -> Cursor:
+        """Draw a cursor so far beyond the acknowledged end of a range, or of an ancestor."""
+        sources = self.truth.sources(range_id) or (range_id,)
+        index = len(sources) - 1 if self._chance(0.7) else self.dice.randrange(len(sources))
+        end = max(self.truth.promised.get(sources[index], 0), self.truth.log(sources[index]).edge)
+        return Cursor(index, Offset(max(0, end + distance)))
+
+    def _commit_progress(self, name: TopicName) -> Operation:
+        """Draw a commit of a position that a consumer can have reached, or a read of it."""
+        group, range_id = self.contents.group(self.dice), self._range(name)
+        if self._chance(0.35):
+            return GetCommitted(group, range_id)
+        lag = self.dice.choice((0, 0, 1, 2, 5, 1 << 64))
+        return Commit(group, range_id, self._cursor_by_an_end(range_id, -lag))
+
+    def _beyond_the_end(self, name: TopicName) -> Operation:
+        """Draw a read or a commit at a cursor that no page has brought."""
+        dice, range_id = self.dice, self._range(name)
+        cursor = self._cursor_by_an_end(range_id, dice.choice((1, 1, 1, 2, 1000)))
+        if self._chance(0.15):
+            cursor = Cursor(len(self.truth.sources(range_id)), Offset(0))
+        if self._chance(0.5):
+            return Commit(self.contents.group(dice), range_id, cursor)
+        return Consume(range_id, cursor, self.contents.page_size(dice))
+
+    def _change_of_brokers(self) -> Operation:
+        """Let a newcomer join or any broker retire. Some requests are repeats, or mistakes."""
+        dice, brokers = self.dice, sorted(self.truth.stores)
+        operations = [call.operation for call in self.truth.calls.values()]
+        joins = [each for each in operations if isinstance(each, AddBroker)]
+        disks = (*self.truth.settings.first_disks, *(each.disk for each in joins))
+        waiting = sorted(set(brokers) - {disk.broker for disk in disks})
+        if waiting and self._chance(0.6):
+            return self.joining(dice.choice(waiting))
+        if self._chance(0.25):
+            return dice.choice([*joins, self.joining(dice.choice(brokers))])
+        return RetireBroker(dice.choice(brokers))
 
     def _reshape(self, name: TopicName) -> Operation:
         topic, first = self.truth.topic(name), self._range(name)
@@ -182,7 +308,7 @@ class Workload:
         return SplitRange(first) if self._chance(0.9) else MergeRanges(first, self._range(name))
 
     def _commit(self, name: TopicName) -> Operation:
-        group = GROUPS[0] if self._chance(0.8) else GROUPS[1]
+        group = self.contents.group(self.dice)
         if self._chance(0.4):
             return GetCommitted(group, self._range(name))
         cursor = Cursor(self.dice.randint(0, 1), Offset(self.dice.randint(0, 5)))
