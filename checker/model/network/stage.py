@@ -163,13 +163,13 @@ class Stage:
             else:
                 self.do(Deliver(due[0]))
 
-    def release(self, selects: Selector | None = None) -> None:
+    def release(self, selects: Selector | None = None, **fates: Unpack[Fates]) -> None:
         """Let held messages arrive. There must be one, or the race has not been arranged."""
         released = {each for each in self.held if selects is None or selects(each)}
         if not released:
             raise StageError("no message is held")
         self.held -= released
-        self.deliver()
+        self.deliver(**fates)
 
     def tick(
         self, *nodes: Address, suspects: Iterable[Broker] = (), **fates: Unpack[Fates]

@@ -97,7 +97,7 @@ def late_confirmation(stage: Stage) -> None:
     _, one, other = first_replicas(stage)
     stage.produce("a", repeat=kind("Holds", sender=other))
     stage.produce("b", lose=kind("Replicate", to=one))
-    stage.release()
+    stage.release(lose=kind("Replicate"))
     stage.begin(READ_SECOND)
 
 
