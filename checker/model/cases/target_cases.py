@@ -19,7 +19,7 @@ from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.revisions import FIRST, LATEST, why_unknown
+from malachi_model.checker.model.network.revisions import ADDED_CLASSES, FIRST, too_new, why_unknown
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
 from malachi_model.checker.model.network.statements import statement_of
@@ -168,9 +168,7 @@ def roles_of(case: TargetCase) -> Roles:
         raise MalformedError(unknown("defect of the target", case.defect, names, listing))
     roles = defect_roles_in(revision, defect)
     if roles is None:
-        raise MalformedError(
-            f"{defect.name} is not in revision {revision} of the protocol: name revision {LATEST}"
-        )
+        raise MalformedError(too_new(defect.name, revision))
     return roles
 
 
@@ -194,6 +192,10 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return f"{request_name(request)} is too low: this client's next number is {following}"
         case _ if network.is_possible(step):
             return None
+        case actions.Deliver() | actions.Drop() if network.layout.revision == FIRST and any(
+            step.id.kind == kind.__name__ for kind in ADDED_CLASSES
+        ):
+            return too_new(step.id.kind, FIRST)
         case actions.Deliver(is_old=True):
             return f"{message_id_text(step.id)} has not been sent"
         case actions.Restart(dead) | actions.LoseDisk(dead) if dead in network.dead:

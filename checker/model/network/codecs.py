@@ -25,6 +25,7 @@ from malachi_model.checker.model.network.revisions import (
     REVISIONS,
     has_class,
     has_field,
+    too_new,
 )
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.support.wording import unknown
@@ -185,7 +186,7 @@ class Codecs:
             for name in given:
                 if name not in codecs and name not in tag:
                     if not has_field(self.revision, kind, name):
-                        raise self._too_new(f"{path}.{name}")
+                        raise MalformedError(too_new(f"{path}.{name}", self.revision))
                     raise MalformedError(unknown(f"field of {path} called", name, codecs))
             if tag and terms.field(given, TAG, path) != kind.__name__:
                 raise terms.wrong_value(f"{path}.{TAG}", f'"{kind.__name__}"', given[TAG])
@@ -217,17 +218,12 @@ class Codecs:
             if name in by_name:
                 return by_name[name].decode(term, path)
             if any(each.__name__ == name for each in members):
-                raise self._too_new(f"{path}: {name}")
+                raise MalformedError(too_new(f"{path}: {name}", self.revision))
             said = unknown(f"{TAG} of {path} called", name, by_name, "malachi-model schema target")
             raise MalformedError(said)
 
         schema = {"oneOf": [each.used() for each in codecs.values()]}
         return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
-
-    def _too_new(self, what: str) -> MalformedError:
-        return MalformedError(
-            f"{what} is not in revision {self.revision} of the protocol: name revision {LATEST}"
-        )
 
 
 def _words(words: Sequence[Term]) -> Codec[Term]:

@@ -45,6 +45,11 @@ def has_field(revision: int, kind: type, name: str) -> bool:
     return revision > FIRST or name not in ADDED_FIELDS.get(kind, ())
 
 
+def too_new(what: str, revision: int) -> str:
+    """Say that something was added after the revision in which it is used."""
+    return f"{what} is not in revision {revision} of the protocol: name revision {LATEST}"
+
+
 def why_unknown(revision: object) -> str | None:
     """Say that there is no such revision, or return None if there is."""
     if type(revision) is not int:

@@ -10,7 +10,7 @@ from textwrap import shorten
 from malachi_model.checker.model.network import actions as acts
 from malachi_model.checker.model.network.new_settings import new_settings
 from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.revisions import LATEST, has_field
+from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import (
@@ -405,9 +405,9 @@ def layout_text(layout: Layout) -> str:
     if settings.segment_max_age_ms is not None:
         parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
     parts += _policy_phrases(settings.default_policy)
-    for name, value in new_settings(settings).items():
-        if has_field(layout.revision, type(settings), name):
-            parts.append(f"{name} = {value}")
+    if layout.revision != FIRST and settings.grace > 0:
+        parts.append(f"a grace period of {counted(settings.grace, 'tick')}")
+    parts += (f"{name} = {value}" for name, value in new_settings(settings).items())
     if layout.newcomers:
         parts.append(f"{_names(disk.broker for disk in layout.newcomers)} yet to join")
     for old in layout.topics:
