@@ -84,10 +84,12 @@ def import_recorded_rules() -> None:
     """Let this process, which has not yet imported any rule, import the recorded ones instead.
 
     A module that the record lacks cannot be imported: the edit would be compared with itself.
-    The target's modules stay the current ones.
+    The target's modules stay the current ones. So does the hash, which is a free choice (PLC-21):
+    under another one, the same faults would hit other copies, and the run would be another.
     """
     package = import_module("malachi_model.reference")
     import_module("malachi_model.reference.target")
+    import_module("malachi_model.reference.hashing")
     package.__path__.insert(0, str(PATH))
     for name in current_sources().keys() - recorded_sources().keys():
         if not name.startswith(TARGET):

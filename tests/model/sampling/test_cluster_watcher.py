@@ -133,6 +133,17 @@ def test_drawn_positions_rise_and_some_gain_a_digit():
     assert any((one[1], following[1]) == (9, 10) for one, following in pairs)
 
 
+def test_another_hash_is_not_blamed_for_the_holes_that_it_moves(tmp_path):
+    copy, name = Checkout(tmp_path), "reference/hashing.py"
+    line = "return phash2(f'{broker}{segment_id}'.encode())"
+
+    with copy.edited(name, copy.with_first_line(name, "rank_of", line)):
+        done = copy.run("simulate", "--seed", "306", "--walks", "1", "--format", "json")
+
+    assert done.returncode == 0
+    assert json.loads(done.stdout)["sampled"]["holes"]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["documented-one-bad-copy", "documented-positions-as-text"])
 def test_a_mistake_that_needs_a_rare_state_is_broken(name, tmp_path):
