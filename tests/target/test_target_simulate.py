@@ -7,6 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.core import random_runs, simulate_clusters
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.network.costs import costs_of
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
@@ -17,6 +18,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Append, Send, Stored
 from tests.support.schemas import validator
+from tests.support.target_stage import Stage
 
 SIMULATE = ["simulate", "--protocol", "target"]
 
@@ -62,12 +64,29 @@ def test_shards_count_the_same_races_as_the_whole(capsys):
     assert any(whole["races"].values())
 
 
-def test_verbose_has_a_row_for_each_race_and_for_service(capsys):
+def test_verbose_has_a_row_for_each_race_for_service_and_for_costs(capsys):
     assert run([*SIMULATE, "--walks", "1", "-v"]) == Exit.OK
     lines = capsys.readouterr().out.splitlines()
 
-    assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "service"]
+    causes = reported(capsys, "--walks", "1")[1]["sampled"]["costs"]
+
+    assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "service", "sent", *causes]
     assert "1 random run of the target protocol broke no invariant" in lines[-2]
+
+
+def test_a_request_is_charged_with_all_that_it_causes():
+    stage = Stage()
+    stage.produce("a")
+    before = costs_of(stage.player.played)
+
+    stage.produce("b")
+
+    # The record goes to the frontend, the primary and two followers, and each of them answers.
+    assert costs_of(stage.player.played) - before == {
+        ("Produce", "count"): 1,
+        ("Produce", "messages"): 8,
+        ("Produce", "records"): 4,
+    }
 
 
 def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkeypatch):

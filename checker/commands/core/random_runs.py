@@ -14,6 +14,7 @@ from malachi_model.checker.commands.core.check_report import edit_lines, failure
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
+from malachi_model.checker.model.network.costs import MEASURES
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.scope_runs import format_state, model_of_run, run_of
@@ -195,6 +196,15 @@ class Sampled(ABC):
         """Yield a table of the races that the runs reached, if they count them."""
         yield from ()
 
+    def cost_lines(self) -> Iterator[str]:
+        """Yield a table of what each kind of request has sent on average, if the runs count it."""
+        costs = self.tally.costs
+        if costs:
+            yield f"{'sent for each':<17} {'count':>9} {'messages':>9} {'records':>9}"
+        for cause in sorted(cause for cause, measure in costs if measure == "count"):
+            times, messages, records = (costs[cause, measure] for measure in MEASURES)
+            yield f"{cause:<17} {times:>9,} {messages / times:>9.1f} {records / times:>9.1f}"
+
     @abstractmethod
     def _shrunk_scope(self, seed: int) -> Scope:
         """Return the scope that consists of a shrunk form of a seed's failing run."""
@@ -330,12 +340,16 @@ class TargetSampled(Sampled):
             yield f"{name:<{width}} {runs:>9,} {runs / max(tally.runs, 1):>6.1%}  {said}"
 
     def as_json(self) -> dict[str, object]:
-        """Return the result with the races, and in how many runs service was due."""
+        """Return the result with the races, the costs, and in how many runs service was due."""
         return {
             "protocol": "target",
             **super().as_json(),
             "races": {name: self.tally.races[name] for name in RACES},
             "service_due": self.tally.served,
+            "costs": {
+                cause: {measure: self.tally.costs[cause, measure] for measure in MEASURES}
+                for cause, _ in sorted(self.tally.costs)
+            },
         }
 
 

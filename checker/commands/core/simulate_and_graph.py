@@ -83,7 +83,7 @@ from malachi_model.checker.support.wording import counted, unknown
     "is_verbose",
     is_flag=True,
     help="With --protocol target, count the runs that reach each race, and those in which service"
-    " is due.",
+    " is due. Show the messages and records that are sent for each kind of request.",
 )
 @options.protocol_name_options()
 @options.sharing_options()

@@ -113,6 +113,7 @@ class Simulating:
             yield f"  {hole} ended {counted(runs, 'run')}"
         if self.is_verbose:
             yield from sampled.race_lines()
+            yield from sampled.cost_lines()
         if failure is not None:
             yield from sampled.failure_lines(failure)
 

@@ -12,6 +12,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.costs import Costs, costs_of
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
 from malachi_model.checker.model.sampling.dice import Dice
@@ -52,6 +53,8 @@ class Tally:
     """In how many runs of the target protocol service was due, and so was judged."""
     excused: dict[int, Excused] = field(default_factory=dict)
     """By seed, the runs that known holes excuse, as long as `after_experiments` has not run."""
+    costs: Costs = field(default_factory=Counter)
+    """What the runs of the target protocol have sent."""
 
     def after_experiments(self) -> "Tally":
         """Return the tally of a sample, in which a run that is wrongly excused has failed.
@@ -72,6 +75,7 @@ class Tally:
             total.holes += each.holes
             total.races += each.races
             total.served += each.served
+            total.costs += each.costs
             total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var]
         return total
 
@@ -160,6 +164,7 @@ class TargetSampler:
         tally.steps += len(run.player.played)
         tally.races.update(run.player.races.reached)
         tally.served += run.was_due
+        tally.costs += costs_of(run.player.played)
         tally.holes.update(run.known)
         if run.broken:
             tally.failing = seed
