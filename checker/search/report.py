@@ -158,8 +158,6 @@ class Report:
     """Whether `stopped_by` names something in the model, so that a new search would end alike."""
     notes: tuple[str, ...] = ()
     """What a reduced search has assumed or sampled, and how it has checked that."""
-    known_faults: tuple[str, ...] = ()
-    """The known faults of the protocol that have made a sampled state a dead end."""
 
     @property
     def but_for(self) -> tuple[str, ...]:

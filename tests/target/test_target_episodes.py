@@ -6,11 +6,9 @@ from typing import Literal
 
 import pytest
 
-from malachi_model.checker.commands.main import run as command
 from malachi_model.checker.model.network.actions import Deliver, MessageId
 from malachi_model.checker.model.network.new_settings import new_settings, with_new_settings_drawn
 from malachi_model.checker.model.network.random_runs import go_on, play_script, play_seed, shrink
-from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.values import Disk, Settings
 from tests.support.target_edits import edited
@@ -87,17 +85,3 @@ def test_new_settings_are_drawn_from_their_types():
         "status": set(Status),
         "label": {"x"},
     }
-
-
-@pytest.mark.slow
-def test_the_default_runs_find_two_known_faults_and_the_report_names_them(capsys):
-    missing = {"dead-head", "quiet-half"}
-    for seed in range(1_000):
-        for name in play_seed(seed).known & missing:
-            missing.remove(name)
-            assert command(f"simulate --protocol target --seed {seed} --walks 1".split()) == Exit.OK
-            assert f"  {name}, in 1 run: " in capsys.readouterr().out
-        if not missing:
-            break
-
-    assert not missing

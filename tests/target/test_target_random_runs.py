@@ -31,7 +31,7 @@ def test_the_judge_of_client_histories_agrees(count, monkeypatch):
         # The chapter says that the reference answers within a round, if it has a majority.
         losses, down = run.player.losses, run.player.network.stopped
         if all(losses.has_majority(each, down) for each in run.player.truth.listed()):
-            assert seed not in waited or run.known
+            assert seed not in waited
         exits[verdict.exit()] += 1
         races.update(run.player.races.reached)
         due += run.was_due

@@ -277,10 +277,10 @@ def test_a_program_checks_its_own_invariant():
 # Dead ends.
 
 
-def test_a_head_that_opens_on_two_lost_disks_is_found_as_a_known_fault():
+def test_two_lost_disks_before_the_first_head_lead_to_no_dead_end():
     report = searched(listed("target-bereft-open-disk"))
 
-    assert (report.verdict, report.known_faults) == ("holds", ("dead-head",))
+    assert report.verdict == "holds"
 
 
 def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():

@@ -208,8 +208,6 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         content["holes"] = dict(report.known)
     if report.notes:
         content["notes"] = list(report.notes)
-    if report.known_faults:
-        content["known_faults"] = list(report.known_faults)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:

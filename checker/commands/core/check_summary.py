@@ -91,10 +91,7 @@ def protocol_lines(
 
 
 def _target_lines(searched: Searched) -> Iterator[str]:
-    if known := sorted({name for _, report in searched for name in report.known_faults}):
-        yield "The target protocol, a new design, breaks no invariant of safety."
-        yield names_line("It fails to serve only at its known faults: ", known)
-    elif searched:
+    if searched:
         yield "The target protocol, a new design, breaks no invariant."
     generated = [report.states for scope, report in searched if scope.is_generated]
     if len(generated) > 1:

@@ -13,7 +13,6 @@ from typing import Any, ClassVar, NamedTuple
 from malachi_model.checker.commands.core.check_report import edit_lines, failure_lines
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
 from malachi_model.checker.model.network.costs import MEASURES
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
@@ -132,7 +131,6 @@ class NearFailure(NamedTuple):
 class Sampled(ABC):
     """The result of one command's random runs of one protocol."""
 
-    flaw: ClassVar[str] = "known hole"
     unit: ClassVar[str]
     """What `Tally.acts` counts."""
     adjective: str
@@ -178,7 +176,7 @@ class Sampled(ABC):
         elif not self.is_complete:
             yield f"Sampled: {runs}, and not all that were asked for."
         else:
-            holes = f" outside the {self.flaw}s" if tally.holes else ""
+            holes = " outside the known holes" if tally.holes else ""
             yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
 
     def as_json(self) -> dict[str, object]:
@@ -286,16 +284,6 @@ class TargetSampled(Sampled):
     """The result of random runs of the target protocol."""
 
     unit = "request"
-    flaw = "known fault"
-
-    def lines(self) -> Iterator[str]:
-        """Yield the verdict, and then each known fault that a run has met."""
-        yield from super().lines()
-        if self.tally.failing is None and self.tally.holes:
-            for name, runs in sorted(self.tally.holes.items()):
-                yield f"  {name}, in {counted(runs, 'run')}: {KNOWN_FAULTS[name]}"
-            others = [it for it in (*KNOWN_FAULTS, *UNJUDGED_FAULTS) if it not in self.tally.holes]
-            yield f'  Known too: {", ".join(others)}. See "Known faults" in spec/target.md.'
 
     def _shrunk_scope(self, seed: int) -> Scope:
         run = self.near.shrunk if self.near else TARGET_SAMPLER.shrink_run(seed)

@@ -289,7 +289,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
     steps = play_steps(player, script.steps, who, is_counterexample=expected is not None)
     for step, is_excused in steps:
         if isinstance(step, Serve):
-            unread = why_not_read(player) if is_excused or player.known else ""
+            unread = why_not_read(player) if is_excused else ""
             effect = NOT_DUE if is_excused else "the cluster goes on"
             taken.append(case_types.StepDone(wording.line_text(step), (effect,)))
             if is_excused:
@@ -303,7 +303,6 @@ def run_target_case(case: TargetCase) -> CaseResult:
         for name, harm in player.breaches
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
-    notes += (f"the known fault {name}: {it.harm}" for name, it in player.known.items())
     if player.losses.forfeited:
         notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))
     return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes), unread)

@@ -6,6 +6,7 @@ Each function returns the harm in words, or None if its invariant holds.
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from malachi_model.checker.model.network.batches import in_log, is_refused, refused_keys, with_keys
 from malachi_model.checker.model.network.truth import (
     Listing,
     Truth,
@@ -14,12 +15,10 @@ from malachi_model.checker.model.network.truth import (
     segment_name,
 )
 from malachi_model.reference import controlplane
-from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target.messages import Commit, Forward, Operate, Produce
 from malachi_model.reference.target.values import Log, RequestId, Segment, Topic
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import RangeId, TopicName
 
 
@@ -106,9 +105,9 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
             return f"{name} gets other replicas while it takes records"
     for was, segment in change.segments:
         if was is None:
-            policy = settings.policy_of(change.after.topic)
+            policy = truth.policy_of(change.after.topic)
             brokers = {disk.broker for disk in segment.replicas}
-            covered = domains_covered(brokers, policy.spread_by, settings.attributes)
+            covered = truth.domains(brokers, policy)
             if covered < (policy.min_domains or 0):
                 return f"{segment_name(segment.id)} opens in only {covered} domains"
         elif was.replicas != segment.replicas and _is_thinned(truth, was, segment):
@@ -118,14 +117,11 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
 
 def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
     """Whether a move breaks each policy that its coordinator can have seen."""
-    settings = truth.settings
     for listing in truth.history(segment.id.range_id.topic):
         if listing.topic.segment(segment.id) == was:
-            policy = settings.policy_of(listing.topic)
+            policy = truth.policy_of(listing.topic)
             before, after = (
-                domains_covered(
-                    [d.broker for d in each.replicas], policy.spread_by, settings.attributes
-                )
+                truth.domains([disk.broker for disk in each.replicas], policy)
                 for each in (was, segment)
             )
             if after >= min(before, policy.min_domains or 0):
@@ -169,7 +165,7 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
         return False
     if segment.id.range_id not in topic.metadata.ranges:
         return True
-    limits = truth.settings.policy_of(topic).retention
+    limits = truth.policy_of(topic).retention
     age = truth.latest_clock - listed.seal.sealed_at
     if limits.max_age_ms is not None and age > limits.max_age_ms:
         return True
@@ -179,31 +175,24 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
 
 
 def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
-    """[TGT-39] The sealed segments have each batch whole and once, and none that was refused."""
+    """[TGT-39] Of each key in a batch, the log has all records once and in order, or none."""
     for was, segment in change.segments:
         if segment.seal is None or (was is not None and was.seal is not None):
             continue
         content = truth.content(segment)
-        for request in dict.fromkeys(content.requests):
-            call, name = truth.calls[request], request_name(request)
-            assert isinstance(call.operation, Produce)
-            if isinstance(call.result, Refusal) and call.result.is_definite:
+        keys: dict[RequestId, set[bytes | None]] = {}
+        for request, record in zip(content.requests, content.records, strict=False):
+            keys.setdefault(truth.origin_of(request), set()).add(record.key)
+        for request, sealed in keys.items():
+            call, name = truth.calls.get(request), request_name(request)
+            if call is None or not isinstance(call.operation, Produce):
+                return f"{segment_name(segment.id)} has records of {name}, which is no produce"
+            if sealed & refused_keys(call):
                 return f"{name} was refused, and is part of {segment_name(segment.id)}"
-            if count_in_log(truth, change.after.topic.name, request) != len(call.operation.records):
+            found, sent = in_log(truth, call), call.operation.records
+            if any(with_keys(found, {key}) != with_keys(sent, {key}) for key in sealed):
                 return f"the records of {name} are not in the log exactly once"
     return None
-
-
-def count_in_log(truth: Truth, name: TopicName, request: RequestId) -> int:
-    """Count a request's records among those that are sealed in, acknowledged or served."""
-    count = 0
-    for segment in truth.segments_ever(name):
-        written = truth.written.get(segment.id)
-        if written is not None and request in written.requests:
-            promised = truth.promised.get(segment.id.range_id, 0)
-            end = promised if segment.seal is None else segment.seal.end
-            count += written.between(written.start, end).requests.count(request)
-    return count
 
 
 def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | None:
@@ -245,7 +234,7 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
     earlier = truth.history(change.after.topic.name)[:-1]
     if any(is_applied(each, cause.request) for each in earlier):
         return f"{name} is applied twice"
-    if isinstance(call.result, Refusal) and call.result.is_definite:
+    if is_refused(call.result):
         return f"{name} is applied after it was refused"
     if call.until is not None and any(
         isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
@@ -267,8 +256,7 @@ def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | No
     asked = {
         ((commit.group, commit.range_id), commit.cursor)
         for call in truth.calls.values()
-        if isinstance(commit := call.operation, Commit)
-        and not (isinstance(call.result, Refusal) and call.result.is_definite)
+        if isinstance(commit := call.operation, Commit) and not is_refused(call.result)
     }
     is_upward = all(key in after and after[key] >= cursor for key, cursor in before.items())
     if is_upward and set(after.items()) - set(before.items()) <= asked:

@@ -4,7 +4,6 @@ from collections import Counter
 
 from malachi_model.checker.model.network.actions import Action, Ask
 from malachi_model.checker.model.network.judge import Judge
-from malachi_model.checker.model.network.losses import Losses
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.races import Races
 from malachi_model.checker.model.network.transport import Network, Played
@@ -27,13 +26,11 @@ class Player:
         self.judge = Judge(self.network, judges_messages=judges_messages)
         self.truth = self.judge.truth
         self.races = Races(self.network, self.truth)
-        self.losses = Losses(self.truth)
+        self.losses = self.judge.losses
         self.played: list[Played] = []
         self.current: Action | None = None
         """The action that was begun last. If a role raises, it is not in `played`."""
         self.breaches: list[Breach] = []
-        self.known: dict[str, Breach] = {}
-        """The known faults of the protocol that the run has met, each with its harm."""
         self._numbers: Counter[Address] = Counter()
 
     def do(self, action: Action) -> Played:
@@ -46,7 +43,6 @@ class Player:
         self.played.append(played)
         breaches = self.judge.observe(played)
         self.races.observe(played)
-        self.losses.observe(played)
         if breaches:
             self.fail(*breaches)
         return played

@@ -52,11 +52,6 @@ class Run:
         """The names of the invariants that its last step breaks."""
         return frozenset(breach.invariant for breach in self.player.breaches)
 
-    @property
-    def known(self) -> frozenset[str]:
-        """The names of the known faults that it has met. They are not among the `broken`."""
-        return frozenset(self.player.known)
-
     def lines(self) -> list[Line]:
         """Return the script, with the message that each line delivered or lost."""
         sent = self.player.network.sent

@@ -10,15 +10,16 @@ other is slower, and keeps every promise.
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import TypeVar
 
 from malachi_model.checker.model.network.actions import Deliver, Drop, Elapse, Fire, SetClock
+from malachi_model.checker.model.network.batches import is_unavailable
+from malachi_model.checker.model.network.cost_invariants import RUN_COST_INVARIANTS
 from malachi_model.checker.model.network.judge import breaches_of
-from malachi_model.checker.model.network.known_faults import known_fault_in
+from malachi_model.checker.model.network.losses import Stake
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service_invariants import (
     BACKLOG_INVARIANTS,
@@ -26,12 +27,20 @@ from malachi_model.checker.model.network.service_invariants import (
     Backlog,
     Starved,
     every_valid_request_succeeds,
+    health_says_yes_once_all_is_healed,
+    is_healed,
     no_segment_is_closed_without_a_cause,
     repeated_consumes_make_progress,
 )
-from malachi_model.checker.model.network.truth import Breach, Call, Truth
+from malachi_model.checker.model.network.truth import Breach, Call, Truth, results_in
 from malachi_model.checker.model.network.workload import Workload
-from malachi_model.reference.target.messages import Consume, Operation, Result, Unavailable
+from malachi_model.reference.target.messages import (
+    CheckHealth,
+    Consume,
+    Health,
+    Operation,
+    Result,
+)
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import (
     START,
@@ -40,7 +49,6 @@ from malachi_model.spec.vocabulary import (
     Page,
     Placement,
     RangeId,
-    SegmentId,
     TopicName,
 )
 
@@ -53,7 +61,7 @@ TRIES = 3
 LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
 """With lower settings, a frontend may give a request up before it has tried each way."""
 BACKLOG_ROUNDS = 20
-"""Healing, retention and the sweep have to be done after this many further rounds."""
+"""Healing, retention and the sweep have to be done after the grace period and so many rounds."""
 LEAST_CAPACITY = 4
 """Consumers make progress if each link carries so many messages in a tick."""
 MOST_MESSAGES = 20_000
@@ -64,7 +72,7 @@ ROUND_MS = 10
 SHARE_OF_STORES = 0.7
 """How often a primary is cut off from the other stores, and not from the frontend."""
 CLIENTS = ("p1", "p2", "p3")
-WRITER, READER = "writer", "reader"
+WRITER, READER, INSPECTOR = "writer", "reader", "inspector"
 
 Due = TypeVar("Due", bound=Answered | Backlog | Starved)
 
@@ -86,11 +94,7 @@ class Serve:
     limits_links: bool = False
     """Whether a consumer then has to make progress on links of the least capacity."""
     demands_causes: bool = True
-    """Whether each seal needs a cause, if the run has no faults. A needless seal is no harm."""
-
-
-class KnownFaultError(Exception):
-    """Ends the demands of a phase that has met a known fault."""
+    """Whether the costs are judged. A needless seal, move or message is no harm."""
 
 
 class Service:
@@ -107,8 +111,10 @@ class Service:
         self.live = frozenset(layout.brokers) - stopped
         self.dead = frozenset(layout.brokers) & stopped
         self.frontends = [each for each in layout.frontends if each not in stopped]
-        self._forfeited = player.losses.forfeited | player.losses.forfeited_without(self.dead)
+        self._at_stake = player.losses.forfeited_without(self.dead)
         """A broker that is still stopped counts as one that dies now."""
+        self._usable = self.live
+        """The live brokers, without those that join later. No request can count on a newcomer."""
         self.is_due = False
         self._slow_rounds = 0
         """For how many rounds requests have waited, on links that were neither cut nor limited."""
@@ -128,19 +134,24 @@ class Service:
             self._round(self._writes())
         self.is_due = self._is_due_now()
         if self.is_due:
-            with suppress(KnownFaultError):
-                self._demand_service(is_faultless=is_faultless)
+            self._demand_service(is_faultless=is_faultless)
         if self.frontends and not self._is_demanding:
             self._read_everything()  # for the promises of safety
-        if is_faultless and self.plan.demands_causes:
-            self._demand_causes_of_seals()
+        if self.plan.demands_causes:
+            if is_faultless:
+                self._demand_causes_of_seals()
+            for breach in breaches_of(RUN_COST_INVARIANTS, self.truth, self.player.played):
+                self.player.fail(breach)
         return self.is_due
 
     def _demand_service(self, *, is_faultless: bool) -> None:
         self._is_demanding = True
+        self._usable = self.live & self.truth.members()
         for _ in range(self.plan.busy_rounds):
             self._round(CLIENTS * 2 if is_faultless else CLIENTS)
         self._work_off_backlog()
+        if self.truth.terms.reports_health:
+            self._ask_for_health()
         if self.plan.cuts_off_a_primary and not is_faultless:
             self._get_past_a_primary()
         self._read_everything()
@@ -149,16 +160,20 @@ class Service:
                 self._read_on_limited_links(range_id)
 
     def _is_due_now(self) -> bool:
-        return self._is_control_plane_up() and self._are_brokers_enough(self._forfeited, self.dead)
+        return self._is_control_plane_up() and self._are_brokers_enough(self._at_stake, self.dead)
 
-    def _are_brokers_enough(self, forfeited: set[SegmentId], down: frozenset[Broker]) -> bool:
+    def _are_brokers_enough(self, at_stake: set[Stake], down: frozenset[Broker]) -> bool:
         """Whether a majority of a new segment runs, and each forfeited one is gone or healed."""
-        losses = self.player.losses
-        return len(self.live - down) >= losses.majority and all(
+        losses, truth = self.player.losses, self.truth
+        forfeited = losses.forfeited | losses.segments_among(at_stake)
+        return self._can_open_heads(down) and all(
             losses.has_majority(segment, down)
-            for segment in self.truth.listed()
-            if segment.id in forfeited
+            for segment in truth.listed()
+            if segment.id in forfeited or not truth.terms.survives_listing_lost_disks
         )
+
+    def _can_open_heads(self, down: frozenset[Broker]) -> bool:
+        return len((self.live - down) & self.truth.in_service()) >= self.player.losses.majority
 
     def _demand_causes_of_seals(self) -> None:
         checks = [no_segment_is_closed_without_a_cause]
@@ -179,12 +194,11 @@ class Service:
 
     # Rounds.
 
-    def _round(self, clients: tuple[str, ...], *, is_overdue: bool = False) -> None:
+    def _round(self, clients: tuple[str, ...]) -> None:
         """Fire the timers. While the messages arrive, each of these clients makes a request."""
         player = self.player
         player.do(Elapse(ROUND_MS))
-        # Most designs need no timer at a store, so those fire only when somebody has to wait.
-        self._fire(node for node in self.network.nodes if is_overdue or node not in self.live)
+        self._fire(self.network.nodes)
         asked: dict[Address, tuple[RequestId, Address]] = {}
         begun = self._slow_rounds
         for client in clients:
@@ -206,18 +220,20 @@ class Service:
 
     def _slow_round(self) -> None:
         self._slow_rounds += 1
-        self._round((), is_overdue=True)
+        self._round(())
 
     def _lone_round(self, frontend: Address, deliver: Callable[[], None]) -> None:
         """Play a round in which no coordinator helps a frontend, or gets in its way."""
         self.player.do(Elapse(ROUND_MS))
-        self._fire([frontend, *sorted(self.live)])
+        self._fire([frontend, *sorted(self.live), *sorted(self.truth.joined)])
         deliver()
 
     def _fire(self, nodes: Iterable[Address]) -> None:
+        # An operator may have added a broker that does not exist.
+        suspects = self.dead | (self.truth.members() - self.live)
         for node in nodes:
             if node not in self.network.stopped:
-                self.player.do(Fire(node, self.dead))
+                self.player.do(Fire(node, suspects))
 
     def _deliver(self, count: int | None = None) -> None:
         """Let some messages arrive in a random order, or all until none is left."""
@@ -272,9 +288,9 @@ class Service:
         call = self.truth.calls[request]
         if call.result is None or has_waited:
             call = self._last_try(request, frontend, self._slow_round)
-            if isinstance(call.result, Unavailable) and not self._is_patient:
+            if is_unavailable(call.result) and not self._is_patient:
                 return call.result
-        self._demand([every_valid_request_succeeds], Answered(call, self.live))
+        self._demand([every_valid_request_succeeds], Answered(call, self._usable))
         return call.result
 
     def _last_try(self, request: RequestId, frontend: Address, wait: Callable[[], None]) -> Call:
@@ -287,7 +303,7 @@ class Service:
                     break
                 wait()
             call = self.truth.calls[request]
-            if tries == TRIES or not isinstance(call.result, Unavailable):
+            if tries == TRIES or not is_unavailable(call.result):
                 break
             request = self.player.ask(request.client, frontend, call.operation)
         return call
@@ -295,15 +311,11 @@ class Service:
     def _demand(
         self, invariants: Iterable[Callable[[Truth, Due], str | None]], subject: Due
     ) -> None:
-        """Judge some promises. Raises BreachError, or KnownFaultError."""
+        """Judge some promises. Raises BreachError."""
         breaches = list(breaches_of(invariants, self.truth, subject))
-        if not breaches:
-            return
-        if (fault := known_fault_in(self.player, subject)) is not None:
-            self.player.known.setdefault(fault, breaches[0])
-            self._is_demanding, self._cut = False, set()
-            raise KnownFaultError
-        self.player.fail(*breaches)
+        # During the phase, an operator may have retired live brokers and left the dead ones.
+        if breaches and self._can_open_heads(self.dead):
+            self.player.fail(*breaches)
 
     # The work of coordinators.
 
@@ -313,12 +325,29 @@ class Service:
         segments = frozenset(
             each.id for name in truth.listings for each in truth.segments_ever(name)
         )
-        backlog = Backlog(segments, self.live, self.network.now)
-        for played in range(BACKLOG_ROUNDS):
+        backlog = Backlog(segments, self.live, self.network.now, truth.promised)
+        grace = truth.settings.grace if truth.terms.has_grace_period else 0
+        for _ in range(grace + BACKLOG_ROUNDS):
             if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
                 return
-            self._round(self._writes(), is_overdue=played >= RECOVERY_ROUNDS)
+            self._round(self._writes())
         self._demand(BACKLOG_INVARIANTS, backlog)
+
+    def _ask_for_health(self) -> None:
+        """Demand a yes if all is healed. The news may take some rounds to reach each node."""
+        frontend = self.dice.choice(self.frontends)
+        for tries in range(TRIES):
+            if tries > 0:
+                self._round(())
+            if not is_healed(self.truth, self.live):
+                return
+            request = self.player.ask(INSPECTOR, frontend, CheckHealth())
+            self._deliver()
+            health = self._demand_success(request, frontend)
+            if isinstance(health, Health) and health.is_healed:
+                return
+        answered = Answered(self.truth.calls[request], self.live)
+        self._demand([health_says_yes_once_all_is_healed], answered)
 
     # Links that stay cut, or carry little.
 
@@ -332,7 +361,7 @@ class Service:
             return  # A request ends before its frontend gives a head up.
         frontend = dice.choice(self.frontends)
         produce = self.workload.produce(player.next_request(WRITER), self.plan.names[0])
-        placed = self._ask_patiently(frontend, produce, self.live)
+        placed = results_in(self._ask_patiently(frontend, produce, self.live))[0]
         head = self.truth.log(placed.range_id).head if isinstance(placed, Placement) else None
         if head is None:
             return
@@ -356,7 +385,7 @@ class Service:
         request = self.player.ask(WRITER, frontend, operation)
         self._deliver()
         call = self._last_try(request, frontend, partial(self._lone_round, frontend, self._deliver))
-        if self._is_patient or not isinstance(call.result, Unavailable):
+        if self._is_patient or not is_unavailable(call.result):
             self._demand([every_valid_request_succeeds], Answered(call, live))
         return call.result
 

@@ -4,14 +4,23 @@ Each function returns the harm in words, or None if its promise is kept. `servic
 due.
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.truth import Call, Truth, request_name, segment_name
-from malachi_model.reference.placing import domains_covered
-from malachi_model.reference.target.messages import Roll, Unavailable
+from malachi_model.checker.model.network.batches import is_unavailable
+from malachi_model.checker.model.network.cost_invariants import RUN_COST_INVARIANTS
+from malachi_model.checker.model.network.truth import (
+    Call,
+    Truth,
+    request_name,
+    results_in,
+    segment_name,
+)
+from malachi_model.reference.target.messages import Health, Roll, Unavailable
 from malachi_model.reference.target.values import Segment
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import InsufficientDomains
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
 
 
 class Backlog(NamedTuple):
@@ -20,6 +29,7 @@ class Backlog(NamedTuple):
     segments: frozenset[SegmentId]
     live: frozenset[Broker]
     now: int
+    promised: Map[RangeId, int]
 
 
 class Answered(NamedTuple):
@@ -42,13 +52,12 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
     name = request_name(call.request)
     if call.result is None:
         return f"{name} gets no answer"
-    if isinstance(call.result, Unavailable):
+    if is_unavailable(call.result):
         return f"{name} is answered with unavailable"
-    if isinstance(call.result, InsufficientDomains):
-        settings = truth.settings
-        policies = [settings.policy_of(listing.topic) for listing in truth.during(call)]
+    if any(isinstance(each, InsufficientDomains) for each in results_in(call.result)):
+        policies = [truth.policy_of(listing.topic) for listing in truth.during(call)]
         if all(
-            min(settings.replicas, domains_covered(live, policy.spread_by, settings.attributes))
+            min(truth.settings.replicas, truth.domains(live & truth.in_service(), policy))
             >= (policy.min_domains or 0)
             for policy in policies
         ):
@@ -67,35 +76,80 @@ def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | No
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
     """[TGT-49] Given a broker for it, each copy is sound, whole, and where the policy wants it."""
+    serving = backlog.live & truth.in_service()
     for segment in _listed(truth, backlog):
         name = segment_name(segment.id)
         for disk in segment.replicas:
-            if disk.broker in backlog.live:
-                copy = truth.copy_on(disk, segment)
-                if copy is None:
+            if disk.broker in serving and truth.needs_healing(disk, segment):
+                if truth.copy_on(disk, segment) is None:
                     return f"{name} still lists a lost disk or a damaged copy at {disk.broker}"
-                if segment.seal is not None and copy.span.end < segment.seal.end:
-                    return f"{disk.broker} still has a short copy of {name}"
-        if (misplaced := _misplaced(truth, segment, backlog.live)) is not None:
-            return f"{name} still lists {misplaced[0]}, though {misplaced[1]} is a better place"
+                return f"{disk.broker} still has a short copy of {name}"
+        for old, spare in _better_places(truth, segment, serving):
+            if old not in truth.retired:
+                return f"{name} still lists {old}, though {spare} is a better place"
     return None
 
 
-def _misplaced(
-    truth: Truth, segment: Segment, live: frozenset[Broker]
-) -> tuple[Broker, Broker] | None:
-    """Return a listed broker and a spare that should have taken its place, if there are such."""
-    settings = truth.settings
-    policy = settings.policy_of(truth.topic(segment.id.range_id.topic))
+def a_retired_broker_is_drained(truth: Truth, backlog: Backlog) -> str | None:
+    """[TGT-58] No segment lists a retired broker, if a live one in service may take its place."""
+    if not truth.retired:
+        return None
+    for segment in _listed(truth, backlog):
+        for old, spare in _better_places(truth, segment, backlog.live & truth.in_service()):
+            if old in truth.retired:
+                name = segment_name(segment.id)
+                return f"{name} still lists the retired {old}, though {spare} could take its copy"
+    return None
+
+
+def _better_places(
+    truth: Truth, segment: Segment, serving: frozenset[Broker]
+) -> Iterator[tuple[Broker, Broker]]:
+    """Yield each listed broker with each spare that should have taken its place."""
+    policy = truth.policy_of(truth.topic(segment.id.range_id.topic))
     listed = {disk.broker for disk in segment.replicas}
-    for spare in sorted(live - listed):
-        before = domains_covered(listed, policy.spread_by, settings.attributes)
+    for spare in sorted(serving - listed):
+        before = truth.domains(listed, policy)
         for old in sorted(listed):
-            after = domains_covered(listed - {old} | {spare}, policy.spread_by, settings.attributes)
+            after = truth.domains(listed - {old} | {spare}, policy)
             is_allowed = after >= min(before, policy.min_domains or 0)
-            if after > before or (old not in live and is_allowed):
-                return old, spare
+            if after > before or (old not in serving and is_allowed):
+                yield old, spare
+
+
+def each_copy_of_a_head_catches_up(truth: Truth, backlog: Backlog) -> str | None:
+    """[TGT-52, TGT-47] No head stays open while a live replica lacks an acknowledged record."""
+    for head in _listed(truth, backlog):
+        if head.seal is not None:
+            continue
+        end = backlog.promised.get(head.id.range_id, 0)
+        for disk in head.replicas:
+            copy = truth.copy_on(disk, head)
+            if disk.broker in backlog.live and copy is not None and copy.span.end < end:
+                return f"{disk.broker} still lacks offset {end - 1} of {segment_name(head.id)}"
     return None
+
+
+def health_says_yes_once_all_is_healed(truth: Truth, answered: Answered) -> str | None:
+    """[TGT-64] Once all copies are healed and the dead brokers are retired, health says yes."""
+    call, live = answered
+    if not isinstance(call.result, Health) or call.result.is_healed or not is_healed(truth, live):
+        return None
+    return f"{request_name(call.request)} is told that healing has not finished, and it has"
+
+
+def is_healed(truth: Truth, live: frozenset[Broker]) -> bool:
+    """Whether the brokers in service all run, and have all listed copies, sound and whole."""
+    serving = truth.in_service()
+    return serving <= live and all(_is_sound(truth, each, serving) for each in truth.listed())
+
+
+def _is_sound(truth: Truth, segment: Segment, brokers: frozenset[Broker]) -> bool:
+    """Whether each listed copy of a segment is at one of these brokers, and needs no healing."""
+    return all(
+        disk.broker in brokers and not truth.needs_healing(disk, segment)
+        for disk in segment.replicas
+    )
 
 
 def every_head_is_closed_in_time(truth: Truth, backlog: Backlog) -> str | None:
@@ -126,7 +180,7 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
         topic, segments = truth.topic(range_id.topic), truth.log(range_id).segments
         if segment.seal is None or segment is not segments[0]:
             continue
-        limits = truth.settings.policy_of(topic).retention
+        limits = truth.policy_of(topic).retention
         size = sum(each.seal.size for each in segments if each.seal and each.id in backlog.segments)
         age = backlog.now - segment.seal.sealed_at
         if (
@@ -139,7 +193,7 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
 
 
 def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-51] No live broker keeps records that have expired, or that a move has taken from it."""
+    """[TGT-51] No live broker keeps records that have expired, or have moved and are healed."""
     for broker in sorted(backlog.live):
         store = truth.stores[broker]
         for segment_id, copy in store.copies.items():
@@ -147,7 +201,9 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
                 continue
             segment = truth.topic(segment_id.range_id.topic).segment(segment_id)
             if segment is None or (
-                store.disk not in segment.replicas and copy.move <= segment.moves
+                store.disk not in segment.replicas
+                and copy.move <= segment.moves
+                and _is_sound(truth, segment, backlog.live)
             ):
                 return f"{broker} still has a copy of {segment_name(segment_id)}"
     return None
@@ -159,8 +215,12 @@ def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str 
         return None
     range_id = segment.id.range_id
     history = truth.history(range_id.topic)
-    is_rebound = len({truth.settings.policy_of(each.topic).spread_by for each in history}) > 1
-    if is_rebound or any(call.operation == Roll(range_id) for call in truth.calls.values()):
+    spreads = {truth.policy_of(each.topic).spread_by for each in history}
+    is_drained = any(disk.broker in truth.retired for disk in segment.replicas)
+    has_new_places = bool(truth.memberships[-1].added) and spreads != {None}
+    if len(spreads) > 1 or is_drained or has_new_places:
+        return None
+    if any(call.operation == Roll(range_id) for call in truth.calls.values()):
         return None
     return f"{segment_name(segment.id)} is sealed, and nothing has asked for it"
 
@@ -171,13 +231,17 @@ def _listed(truth: Truth, backlog: Backlog) -> list[Segment]:
 
 BACKLOG_INVARIANTS = (
     healing_finishes,
+    a_retired_broker_is_drained,
+    each_copy_of_a_head_catches_up,
     every_head_is_closed_in_time,
     no_record_outlives_its_retention,
     no_orphan_stays_on_a_disk,
 )
+COST_INVARIANTS = (no_segment_is_closed_without_a_cause, *RUN_COST_INVARIANTS)
 SERVICE_INVARIANTS = (
     every_valid_request_succeeds,
     repeated_consumes_make_progress,
     *BACKLOG_INVARIANTS,
-    no_segment_is_closed_without_a_cause,
+    health_says_yes_once_all_is_healed,
+    *COST_INVARIANTS,
 )

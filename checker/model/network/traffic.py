@@ -185,7 +185,8 @@ class Traffic:
         if message_id.to not in network.layout.frontends or message_id.sender not in network.nodes:
             return True
         request = getattr(network.sent[message_id], "request", None)
-        call = self.player.truth.calls.get(request) if request else None
+        truth = self.player.truth
+        call = truth.calls.get(truth.origin_of(request)) if request else None
         return call is None or call.result is None or self.dice.chance(0.05)
 
     def _draw_kind(self, kinds: Iterable[str]) -> str:

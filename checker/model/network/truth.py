@@ -1,11 +1,17 @@
 """What the judges know: every disk, all that was ever written and listed, and every request."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from malachi_model.checker.model.network.terms import CURRENT, Terms
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target.messages import (
+    AddBroker,
     AddVnode,
+    BrokerChange,
+    CheckHealth,
     Commit,
     Consume,
     Describe,
@@ -13,15 +19,20 @@ from malachi_model.reference.target.messages import (
     GetCommitted,
     Message,
     Operation,
+    Parts,
     Produce,
     Result,
+    RetireBroker,
     Roll,
     Status,
 )
 from malachi_model.reference.target.store import Copy, Store
 from malachi_model.reference.target.values import (
+    PART_MARK,
     Disk,
     Log,
+    Membership,
+    Policy,
     RequestId,
     Segment,
     Settings,
@@ -30,6 +41,8 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.reference.vnodes import topic_of
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     Cursor,
@@ -73,7 +86,7 @@ class Call:
     request: RequestId
     operation: Operation
     since: int
-    """The index of its topic's listing at that time."""
+    """The index of its topic's listing at that time, or for a change of brokers, their state."""
     promised: Map[RangeId, int]
     result: Result | None = None
     until: int | None = None
@@ -96,6 +109,9 @@ class Truth:
     joined: frozenset[VnodeId] = frozenset()
     latest_clock: int = 0
     """The highest time that a coordinator's clock has shown at a tick."""
+    memberships: tuple[Membership, ...] = (Membership(),)
+    """The states that the brokers have had, oldest first, whichever vnode had each first."""
+    terms: Terms = CURRENT
 
     def history(self, name: TopicName) -> Sequence[Listing]:
         """Return the states that a name has had. The first is from before the run."""
@@ -130,6 +146,11 @@ class Truth:
         for range_id in sorted(listing.topic.logs):
             yield from listing.topic.logs[range_id].segments
 
+    def forms_of(self, segment_id: SegmentId) -> list[Segment]:
+        """Return each form in which a segment has been listed, oldest first."""
+        forms = (each.topic.segment(segment_id) for each in self.history(segment_id.range_id.topic))
+        return list(dict.fromkeys(form for form in forms if form is not None))
+
     def content(self, segment: Segment) -> Span:
         """Return the records of a segment: those below its seal, or all that a head was given."""
         written = self.written.get(segment.id, Span(segment.start))
@@ -137,8 +158,8 @@ class Truth:
 
     def copy_on(self, disk: Disk, segment: Segment) -> Copy | None:
         """Return a disk's copy of a segment, or None if the disk is lost or the copy damaged."""
-        store = self.stores[disk.broker]
-        if store.disk != disk:
+        store = self.stores.get(disk.broker)
+        if store is None or store.disk != disk:
             return None
         copy = store.copies.get(segment.id)
         if copy is None:
@@ -150,12 +171,61 @@ class Truth:
         copy = self.copy_on(disk, segment)
         return copy is not None and segment.seal is not None and copy.span.end >= segment.seal.end
 
+    def needs_healing(self, disk: Disk, segment: Segment) -> bool:
+        """Whether a disk is lost, or its copy is damaged or ends below the seal."""
+        copy = self.copy_on(disk, segment)
+        return copy is None or (segment.seal is not None and copy.span.end < segment.seal.end)
+
+    # Brokers and policies. The roles have functions for these too, but those are under test.
+
+    def members(self, membership: Membership | None = None) -> frozenset[Broker]:
+        """Return the brokers that have joined, retired or not: by now, or in an earlier state."""
+        added = (membership or self.memberships[-1]).added
+        return frozenset(disk.broker for disk in (*self.settings.first_disks, *added))
+
+    @property
+    def retired(self) -> frozenset[Broker]:
+        """The brokers that are retired by now."""
+        return self.memberships[-1].retired
+
+    def in_service(self) -> frozenset[Broker]:
+        """Return the brokers that have joined, and are not retired."""
+        return self.members() - self.retired
+
+    def domains(self, brokers: Iterable[Broker], policy: Policy) -> int:
+        """Count the domains that some brokers span, by the attributes that operators gave them."""
+        attributes = self.settings.attributes
+        for disk, given in self.memberships[-1].added.items():
+            attributes = attributes.set(disk.broker, given)
+        return domains_covered(brokers, policy.spread_by, attributes)
+
+    def policy_of(self, topic: Topic) -> Policy:
+        """Return what the operator has asked for a topic. An undefined name sets no limits."""
+        default, listed = self.settings.default_policy, topic.metadata.topics.get(topic.name)
+        if listed is None or listed.policy is None:
+            return default
+        if listed.policy in self.settings.policies:
+            return self.settings.policies[listed.policy]
+        if self.terms.keeps_data_of_undefined_policies:
+            return replace(default, retention=RetentionPolicy())
+        return default
+
+    # Requests.
+
+    def origin_of(self, request: RequestId) -> RequestId:
+        """Return the client's request that an id belongs to, which may be the id of a part."""
+        if request in self.calls:
+            return request
+        return RequestId(request.client.partition(PART_MARK)[0], request.number)
+
     def begin(self, request: RequestId, operation: Operation) -> Call:
         """Return the call for a request that is made now."""
         return Call(request, operation, self.index_for(operation), self.promised)
 
     def index_for(self, operation: Operation) -> int:
-        """Return the index of the latest listing of an operation's topic."""
+        """Return the index of the latest listing of an operation's topic, or of the brokers."""
+        if isinstance(operation, BrokerChange):
+            return len(self.memberships) - 1
         name = name_of(operation)
         return 0 if name is None else len(self.history(name)) - 1
 
@@ -165,17 +235,30 @@ class Truth:
         return () if name is None else self.history(name)[call.since :]
 
     def promised_after(self, call: Call) -> Map[RangeId, int]:
-        """Return `promised`, raised by what a call's result acknowledges or serves."""
+        """Return `promised`, raised by what a call's result acknowledges, serves or accepts."""
         promised = self.promised
-        ends: list[tuple[RangeId, int]] = []
-        if isinstance(call.result, Placement):
-            ends.append((call.result.range_id, call.result.last + 1))
+        placed = [each for each in results_in(call.result) if isinstance(each, Placement)]
+        ends = [(each.range_id, each.last + 1) for each in placed]
+        if isinstance(call.operation, Consume | Commit) and isinstance(call.result, Page | Ok):
+            ends += self._accepted(call.operation)
         if isinstance(call.result, Page) and isinstance(call.operation, Consume):
             passed = self.passed(call.operation, call.result)
             ends += [(source, end) for source, start, end in passed if start < end]
         for range_id, end in ends:
             promised = promised.set(range_id, max(end, promised.get(range_id, 0)))
         return promised
+
+    def _accepted(self, operation: Consume | Commit) -> Iterator[tuple[RangeId, int]]:
+        """Yield where an accepted cursor is. After a seal below it, it would pass new records."""
+        index, offset = as_cursor(operation.cursor)
+        for source in self.sources(operation.range_id)[index : index + 1]:
+            if self.terms.checks_cursors and self.log(source).edge < offset <= self.end_of(source):
+                yield source, offset
+
+    def end_of(self, range_id: RangeId) -> int:
+        """Return where a range ends, with all that its head was given."""
+        log = self.log(range_id)
+        return log.edge if log.head is None else self.content(log.head).end
 
     def passed(self, consume: Consume, page: Page) -> list[tuple[RangeId, int, int]]:
         """Return the offsets that a page's cursor has passed: a start and an end in each source."""
@@ -199,6 +282,11 @@ def as_cursor(cursor: Cursor | str) -> Cursor:
     return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))
 
 
+def results_in(result: Result | None) -> list[Result | None]:
+    """Return the result of each part, or the one result of any other answer."""
+    return [part.result for part in result.parts] if isinstance(result, Parts) else [result]
+
+
 def name_of(operation: Operation) -> TopicName | None:
     """Return the name of the topic that an operation is about, if it is about one."""
     match operation:
@@ -206,7 +294,7 @@ def name_of(operation: Operation) -> TopicName | None:
             return name
         case Consume() | Roll() | Commit() | GetCommitted():
             return operation.range_id.topic
-        case AddVnode():
+        case AddVnode() | AddBroker() | RetireBroker() | CheckHealth():
             return None
         case _:
             return topic_of(operation)
@@ -223,6 +311,17 @@ def next_listing(last: Listing, entry: Entry, cause: Message | None, now: int) -
             kept = {segment.id for segment in after.segments}
             gone += [segment for segment in before.segments if segment.id not in kept]
     return Listing(entry.topic, entry.positions, (*last.expired, *gone), cause, now)
+
+
+def with_membership(known: tuple[Membership, ...], held: Membership) -> tuple[Membership, ...]:
+    """Return the states that the brokers have had, with that of a vnode if it is a new one."""
+    return known if held in known else (*known, held)
+
+
+def changes_in(membership: Membership) -> set[BrokerChange]:
+    """Return the changes that have led to a state of the brokers."""
+    added = [AddBroker(disk, attributes) for disk, attributes in membership.added.items()]
+    return {*added, *(RetireBroker(broker) for broker in membership.retired)}
 
 
 def with_new_records(written: Span | None, stored: Span) -> Span:

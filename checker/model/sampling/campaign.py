@@ -44,7 +44,7 @@ class Tally:
     reached: set[str] = field(default_factory=set)
     """The names of the acts and messages that ran, and the kinds of the faults that hit."""
     holes: Counter[str] = field(default_factory=Counter)
-    """For each known hole, or known fault of the target, the number of runs that it has ended."""
+    """For each known hole, the number of runs that it has ended."""
     failing: int | None = None
     """The lowest seed whose run breaks an invariant that no known hole explains."""
     races: Counter[str] = field(default_factory=Counter)
@@ -165,7 +165,6 @@ class TargetSampler:
         tally.races.update(run.player.races.reached)
         tally.served += run.was_due
         tally.costs += costs_of(run.player.played)
-        tally.holes.update(run.known)
         if run.broken:
             tally.failing = seed
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.batches import is_refused, with_keys
 from malachi_model.checker.model.network.truth import range_name
 from malachi_model.checker.observe.histories.native import FORMAT
 from malachi_model.reference.target.messages import (
@@ -11,6 +12,8 @@ from malachi_model.reference.target.messages import (
     Committed,
     Consume,
     GetCommitted,
+    Operation,
+    Parts,
     Produce,
     Response,
     Result,
@@ -53,8 +56,8 @@ class _Writer:
             for each in events
             if isinstance(each, Ask) and isinstance(each.operation, Consume)
         }
-        self.open: dict[RequestId, tuple[Ask, range]] = {}
-        """Each request that has begun, with the numbers that it has in the history."""
+        self.open: dict[RequestId, tuple[Ask, dict[int, Result | None]]] = {}
+        """Each request that has begun, with the number and the result of each of its calls."""
         self.count = 0
         self.highest: dict[tuple[str, RangeId], Cursor] = {}
         """The highest position that each group has tried to commit in each range."""
@@ -62,22 +65,24 @@ class _Writer:
     def lines(self) -> Iterator[Line]:
         for event in self.events:
             if isinstance(event, Ask):
-                calls = self._calls(event)
-                numbers = range(self.count, self.count + len(calls))
-                self.open[event.request], self.count = (event, numbers), numbers.stop
+                results: dict[int, Result | None] = {}
+                self.open[event.request] = (event, results)
                 who = {"client": event.request.client, "frontend": event.frontend}
-                for number, call in zip(numbers, calls, strict=True):
-                    yield {"invoke": number, **who, **call}
+                for operation, result in _parts(event.operation, self.results.get(event.request)):
+                    for call in self._calls(event.request.client, operation, result):
+                        results[self.count] = result
+                        yield {"invoke": self.count, **who, **call}
+                        self.count += 1
             else:
-                ask, numbers = self.open.pop(event.request)
-                for number in numbers:
-                    yield self._end(number, ask, event.result)
+                ask, results = self.open.pop(event.request)
+                for number, result in results.items():
+                    assert result is not None
+                    yield self._end(number, ask, result)
 
-    def _calls(self, ask: Ask) -> list[Line]:
-        """Return the calls of a history that a request stands for: none for an operator's."""
-        match ask.operation:
+    def _calls(self, client: Address, operation: Operation, result: Result | None) -> list[Line]:
+        """Return the calls of a history that an operation stands for: none for an operator's."""
+        match operation:
             case Produce(name, records) if records:
-                result = self.results.get(ask.request)
                 # Without an acknowledgement, the batch may be in any topic that has had the name.
                 roots = sorted(root for root in self.roots if root.topic == name)
                 if isinstance(result, Placement):
@@ -85,12 +90,13 @@ class _Writer:
                 sent = [_record(each) for each in records]
                 return [{"op": "produce", "topic": _name(root), "records": sent} for root in roots]
             case Consume(range_id, cursor):
-                is_final = ask.request.client in self.final_readers
+                is_final = client in self.final_readers
                 asked = {"from": _cursor(cursor), "final": is_final}
                 return [{"op": "consume", **self._stream(range_id), **asked}]
             case Commit(group, range_id, cursor):
                 key = (group, range_id)
-                self.highest[key] = max(cursor, self.highest.get(key, cursor))
+                if not is_refused(result):
+                    self.highest[key] = max(cursor, self.highest.get(key, cursor))
                 asked = {"group": group, "cursor": _cursor(cursor)}
                 return [{"op": "commit", **self._stream(range_id), **asked}]
             case GetCommitted(group, range_id):
@@ -118,6 +124,22 @@ class _Writer:
                 return {"ok" if is_highest else "lost": number}
             case _:
                 return {"ok": number}
+
+
+def _parts(
+    operation: Operation, result: Result | None
+) -> Iterator[tuple[Operation, Result | None]]:
+    """Yield each part of a batch as a produce of its own, and any other operation as it is."""
+    if isinstance(operation, Produce) and isinstance(result, Parts):
+        for part in result.parts:
+            records = tuple(operation.records[place] for place in part.places)
+            yield Produce(operation.topic, records), part.result
+    elif isinstance(operation, Produce) and result is None:
+        # The client does not know how the batch was divided.
+        for key in dict.fromkeys(record.key for record in operation.records):
+            yield Produce(operation.topic, tuple(with_keys(operation.records, {key}))), None
+    else:
+        yield operation, result
 
 
 def _name(root: RangeId) -> str:

@@ -7,7 +7,6 @@ from malachi_model.checker.model.network.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
     no_acknowledged_record_is_lost,
 )
-from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
@@ -42,12 +41,6 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     player = walk.player
     if player.breaches:
         return Verdict(f"{counted(len(player.breaches), 'invariant')} broken")
-    if player.known:
-        faults = (
-            f"{name}: {KNOWN_FAULTS[name]}. Here, {breach.harm}."
-            for name, breach in player.known.items()
-        )
-        return Verdict("A known fault of the protocol stops service", (*faults,), is_excused=True)
     short = _short_of_copies(player)
     if short.keys() & player.losses.forfeited:
         headline = "More disks or copies were lost than the protocol survives"

@@ -1,6 +1,6 @@
 """Demands service from a sample of a scope's states, on the plain network and without bounds."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 
 from malachi_model.checker.model.network.ghosts import title_of
@@ -29,8 +29,6 @@ class ServiceSample:
     drawn: int = 0
     due: int = 0
     """How many of them were within the promise."""
-    known: set[str] = field(default_factory=set)
-    """The known faults of the protocol that have kept the cluster from serving."""
 
     def try_another(self) -> Trace | None:
         """Draw a state from a random run, and return a short run to it if it is a dead end."""
@@ -42,7 +40,6 @@ class ServiceSample:
         replay = self.replayer.play(witness(self.graph, state, chosen))
         run = self._served(replay)
         self.due += run.was_due
-        self.known |= run.known
         if not run.broken - self.left_out:
             return None
         name = min(run.broken - self.left_out)

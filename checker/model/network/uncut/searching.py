@@ -119,7 +119,6 @@ class Attempt:
         self.replayer = Replayer(model, system, judges)
         self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
         self.notes: list[str] = []
-        self.known_faults: tuple[str, ...] = ()
         self._tried: dict[Goal | None, set[int]] = {}
         """For each goal, and for a breach, the ghosts at which a run to it was looked for."""
 
@@ -221,7 +220,6 @@ class Attempt:
             self._watch()
             if (trace := sample.try_another()) is not None:
                 return trace
-        self.known_faults = tuple(sorted(sample.known))
         if sample.drawn:
             self.notes.append(str(sample))
         return None
@@ -289,7 +287,6 @@ class Attempt:
             is_reduced=True,
             has_given_up=has_given_up,
             notes=tuple(self.notes),
-            known_faults=self.known_faults,
         )
         return with_verdict(report)
 

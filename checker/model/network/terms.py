@@ -1,0 +1,48 @@
+"""What a run is held to. Revision 1 promised less, and this module has all the differences."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The promises of one revision. The defaults are those of the chapter."""
+
+    unpromised: frozenset[str] = frozenset()
+    """The names of the invariants that are not judged."""
+    takes_many_keys: bool = True
+    """Otherwise a batch with two keys is a wrong request."""
+    checks_cursors: bool = True
+    """Otherwise a cursor beyond the end is accepted, and that says nothing about the log."""
+    keeps_data_of_undefined_policies: bool = True
+    """Otherwise the default retention applies."""
+    has_grace_period: bool = True
+    reports_health: bool = True
+    survives_listing_lost_disks: bool = True
+    """Otherwise service is due only while each listed segment has a majority."""
+
+
+REVISION_1 = Terms(
+    unpromised=frozenset(
+        {
+            "a_cursor_beyond_the_end_is_refused",
+            "a_last_page_ends_a_retired_range",
+            "no_needed_copy_is_removed",
+            "repeated_consumes_make_progress",
+            "each_copy_of_a_head_catches_up",
+            "no_short_absence_moves_a_segment",
+            "no_record_is_replicated_over_and_over",
+        }
+    ),
+    takes_many_keys=False,
+    checks_cursors=False,
+    keeps_data_of_undefined_policies=False,
+    has_grace_period=False,
+    reports_health=False,
+    survives_listing_lost_disks=False,
+)
+CURRENT = Terms()
+
+
+def terms_of(revision: int) -> Terms:
+    """Return what a revision of the protocol promises."""
+    return REVISION_1 if revision == 1 else CURRENT
