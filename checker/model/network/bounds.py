@@ -50,6 +50,11 @@ class Bounds:
     service_samples: int = 0
     """From how many of its states service is demanded."""
 
+    newcomers: int = 0
+    """How many further brokers run, and wait for an operator to add them."""
+    grace: int = 0
+    """The grace period. A scope has few ticks, so by default a suspicion counts at once."""
+
     @property
     def is_uncut(self) -> bool:
         """Whether the scope is for the covering search, which needs no link to be cut."""

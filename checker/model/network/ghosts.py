@@ -7,7 +7,7 @@ A ghost variable is part of a state, but no role can read it. `facts` and `calls
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.network.actions import Ask
 from malachi_model.checker.model.network.answer_invariants import ANSWER_INVARIANTS
@@ -33,6 +33,7 @@ from malachi_model.checker.model.network.truth import (
 )
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
 from malachi_model.reference.target.messages import (
+    Entry,
     Forward,
     Message,
     Operate,
@@ -98,7 +99,20 @@ def after_store_step(facts: Facts, store: Store) -> Facts:
     return replace(facts, written=written)
 
 
-def after_vnode_step(facts: Facts, before: Vnode, after: Vnode, cause: Message | None) -> Facts:
+class Listed(NamedTuple):
+    """What the judges note of a vnode."""
+
+    name: VnodeId
+    has_joined: bool
+    entries: Map[TopicName, Entry]
+
+    @staticmethod
+    def by(vnode: Vnode) -> "Listed":
+        """Return that part of a vnode's state."""
+        return Listed(vnode.name, bool(vnode.ring), vnode.entries)
+
+
+def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message | None) -> Facts:
     """Note what a vnode lists now, and that it has joined."""
     listings = facts.listings
     # The judges ask only which command or commit made a change. Any other cause would tell states
@@ -109,7 +123,7 @@ def after_vnode_step(facts: Facts, before: Vnode, after: Vnode, cause: Message |
             history = listings.get(name) or (Listing(Topic(name)),)
             if (listing := next_listing(history[-1], entry, cause, NOW)) is not None:
                 listings = listings.set(name, (*history, listing))
-    joined = facts.joined | {after.name} if after.ring else facts.joined
+    joined = facts.joined | {after.name} if after.has_joined else facts.joined
     return replace(facts, listings=listings, joined=joined)
 
 

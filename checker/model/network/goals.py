@@ -14,9 +14,10 @@ from malachi_model.checker.model.network.scope_lines import KINDS, TOPIC, Reader
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.search.model import Goal, Parts
 from malachi_model.reference.target.coordinator import Coordinator
-from malachi_model.reference.target.messages import Status
+from malachi_model.reference.target.messages import Health, Result, Status
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Segment
+from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.vocabulary import Page, SegmentId
 
 
@@ -81,9 +82,12 @@ def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa:
         case [name, "is", "closing", segment]:
             reader.require(line, name, layout.coordinators)
             return Condition((name,), partial(_is_closing, segment_id(line, segment)))
+        case [name, "proposes", segment]:
+            reader.require(line, name, sorted(layout.settings.tokens))
+            return Condition((name,), partial(_proposes, segment_id(line, segment)))
         case [name, "has", "a", "new", "disk"]:
             reader.require(line, name, layout.brokers)
-            return Condition((name,), lambda store: store.disk not in layout.settings.first_disks)
+            return Condition((name,), lambda store: store.disk not in layout.disks)
         case [name, "has", segment, status]:
             reader.require(line, name, layout.brokers)
             reader.require(line, status, [each.value for each in Status])
@@ -93,8 +97,8 @@ def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa:
                 line,
                 "is no condition: write `b1 -> b2: KIND`, `b1 -> b2: RACE`, `p1.1 waits`, `p1.1"
                 " gets RESULT`, `p1.1 gets 2 records`, `t/r0/s0 is open|sealed|moved|expired`,"
-                " `t/r0/s0 is sealed at 1`, `c1 is closing t/r0/s0`, `b1 has a new disk` or `b1"
-                " has t/r0/s0 open|fenced|damaged|removed`",
+                " `t/r0/s0 is sealed at 1`, `c1 is closing t/r0/s0`, `v1 proposes t/r0/s0`, `b1"
+                " has a new disk` or `b1 has t/r0/s0 open|fenced|damaged|removed`",
             )
 
 
@@ -107,16 +111,19 @@ def _is_about_to_race(race: str, judges: Judges, facts: Facts, node: Node, link:
 
 
 def _has_result(request: str, wanted: str, calls: Calls) -> bool:
-    """Whether a request's result is of a type, or is a page with `N records` or `a skip`."""
-    for call in calls.values():
-        if request_name(call.request) == request:
-            result = call.result
-            names = {"None" if result is None else type(result).__name__}
-            if isinstance(result, Page):
-                names |= {f"{len(result.records)} record", f"{len(result.records)} records"}
-                names |= {"a skip"} if result.skips else set()
-            return wanted in names
-    return False
+    named = (call for call in calls.values() if request_name(call.request) == request)
+    return any(wanted in _words_for(call.result) for call in named)
+
+
+def _words_for(result: Result | None) -> set[str]:
+    """Return all that a goal may call a result."""
+    words = {"None" if result is None else type(result).__name__}
+    if isinstance(result, Page):
+        words |= {"Page", f"{len(result.records)} record", f"{len(result.records)} records"}
+        words |= {"a skip"} if result.skips else set()
+    if isinstance(result, Health):
+        words.add("yes" if result.is_healed else "no")
+    return words
 
 
 def _listed(wanted: SegmentId, facts: Facts) -> Segment | None:
@@ -141,5 +148,11 @@ def _is_closing(wanted: SegmentId, coordinator: Coordinator) -> bool:
     return wanted in coordinator.closings
 
 
+def _proposes(wanted: SegmentId, vnode: Vnode) -> bool:
+    return any(proposal.head.id == wanted for proposal in vnode.proposals.values())
+
+
 def _has_copy(wanted: SegmentId, status: Status, store: Store) -> bool:
-    return wanted in store.copies and store.copies[wanted].status is status
+    if wanted in store.copies:
+        return store.copies[wanted].status is status
+    return status is Status.REMOVED and wanted.seq < store.expired.get(wanted.range_id, 0)

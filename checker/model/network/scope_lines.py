@@ -26,7 +26,9 @@ from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target.messages import (
+    AddBroker,
     AddVnode,
+    CheckHealth,
     Commit,
     Consume,
     Describe,
@@ -34,6 +36,7 @@ from malachi_model.reference.target.messages import (
     Message,
     Operation,
     Produce,
+    RetireBroker,
     Roll,
 )
 from malachi_model.reference.target.values import Address, Disk, Policy, RequestId, Settings
@@ -75,8 +78,9 @@ def layout_of(bounds: Bounds) -> Layout:
     at_topic = position_of(TOPIC.encode(), size)
     tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
     limit = bounds.retention_max_bytes
+    disks = tuple(Disk(Broker(name), 0) for name in _names("b", bounds.brokers + bounds.newcomers))
     settings = Settings(
-        first_disks=tuple(Disk(Broker(name), 0) for name in _names("b", bounds.brokers)),
+        first_disks=disks[: bounds.brokers],
         replicas=bounds.replicas,
         tokens=Map((VnodeId(name), tokens[name]) for name in _names("v", bounds.vnodes)),
         default_policy=Policy(
@@ -85,9 +89,11 @@ def layout_of(bounds: Bounds) -> Layout:
         segment_max_bytes=bounds.segment_max_bytes,
         patience=bounds.patience,
         timeout=bounds.timeout,
+        grace=bounds.grace,
     )
     frontends, coordinators = _names("f", bounds.frontends), _names("c", bounds.coordinators)
-    return Layout(settings, frontends, coordinators, (OldTopic(TOPIC, BITS),))
+    topics = (OldTopic(TOPIC, BITS),)
+    return Layout(settings, frontends, coordinators, topics, newcomers=disks[bounds.brokers :])
 
 
 def _names(letter: str, count: int) -> tuple[str, ...]:
@@ -131,7 +137,7 @@ class Reader:
                 self.require(line, frontend, self.layout.frontends)
                 self.numbers[client] = self.numbers.get(client, 0) + 1
                 request = RequestId(client, self.numbers[client])
-                return Ask(request, frontend, _operation(line, words, request))
+                return Ask(request, frontend, _operation(line, words, request, brokers))
             case [node, "ticks"]:
                 return Fire(self.require(line, node, self.nodes))
             case [node, "ticks", "and", "suspects", *suspects] if suspects:
@@ -170,7 +176,9 @@ class Reader:
         return name
 
 
-def _operation(line: str, words: list[str], request: RequestId) -> Operation:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+    line: str, words: list[str], request: RequestId, brokers: Sequence[Broker]
+) -> Operation:
     match words:
         case ["produce", *keys] if keys:
             value = request_name(request).encode()
@@ -197,14 +205,23 @@ def _operation(line: str, words: list[str], request: RequestId) -> Operation:  #
             return DeleteTopic(TOPIC)
         case ["describe", "t"]:
             return Describe(TOPIC)
+        case ["add", name] if re.fullmatch("b[0-9]+", name):
+            if name not in brokers:
+                raise LineError(line, f"adds {name}, whose store does not run: raise `newcomers`")
+            return AddBroker(Disk(Broker(name), 0))
         case ["add", vnode]:
             return AddVnode(VnodeId(vnode))
+        case ["retire", name]:
+            return RetireBroker(Broker(Reader.require(line, name, brokers)))
+        case ["check", "the", "health"]:
+            return CheckHealth()
         case _:
             raise LineError(
                 line,
                 "has no operation: write `produce KEY...`, `consume t/r0 [from 0:1]`, `commit 0:1"
                 " in t/r0`, `get the position in t/r0`, `roll t/r0`, `split t/r0`, `merge t/r1 and"
-                " t/r2`, `create t`, `seal t`, `delete t`, `describe t` or `add v2`",
+                " t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `add v2`, `add b4`,"
+                " `retire b1` or `check the health`",
             )
 
 

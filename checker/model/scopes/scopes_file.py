@@ -55,6 +55,8 @@ BOUNDS_OF_A_NETWORK = {
     "frontends": (1, 9),
     "coordinators": (0, 9),
     "vnodes": (1, 2),
+    "newcomers": (0, 9),
+    "grace": (0, 1_000_000),
     "patience": (0, 1_000_000),
     "timeout": (0, 1_000_000),
     "most_faults": (0, 999),

@@ -20,6 +20,7 @@ HARMLESS = frozenset(
         *("Fetch", "RecordSeal", "SendTail", "Read", "Locate"),
         *("Replicate", "Tail", "Closed", "CheckDisk", "ListCopies", "ListTopics"),
         *("View", "MoveReplica", "Expire", "Remove"),
+        *("Probe", "Present", "Formatted", "Members", "Audit"),
     }
 )
 """Messages that commit their sender to nothing."""

@@ -216,7 +216,7 @@ class Share:
             arrival = arrival._replace(message=replace(message, copies=copies))
         elif segment is not None and isinstance(message, View):
             gist = self._gist(arrival, message.topic, segment)
-            arrival = self._views.setdefault((arrival.sender, gist), arrival)
+            arrival = self._views.setdefault((arrival.sender, message.spared, gist), arrival)
         return self.system.signals.event(self, Heard(segment, arrival))
 
     def _is_about(self, message: Message) -> bool:
