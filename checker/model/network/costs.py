@@ -37,7 +37,7 @@ def costs_of(steps: Iterable[Played]) -> Costs:
         for message_id, message in played.sent:
             own, request = cause, getattr(message, "request", None)
             if isinstance(request, RequestId):
-                own = operations.get(request) or operations.get(_batch_of(request), cause)
+                own = operations.get(request) or operations.get(batch_of(request), cause)
             causes[message_id] = own
             costs[own, "messages"] += 1
             if records := records_in(message):
@@ -56,5 +56,6 @@ def records_in(message: Message) -> int:
     return len(records) if isinstance(records, tuple) else 0
 
 
-def _batch_of(part: RequestId) -> RequestId:
+def batch_of(part: RequestId) -> RequestId:
+    """Return the request of a client, given the id of one of its parts."""
     return RequestId(part.client.partition(PART_MARK)[0], part.number)

@@ -535,7 +535,7 @@ class Episodes:
                 self._ask(RetireBroker(broker))
         for _ in range(5):
             self._ask("health")
-            if self.victims.is_loss_permitted():
+            if self.player.races.is_health_confirmed():
                 return
             self._tick([each for each in sorted(layout.settings.tokens) if dice.chance(0.4)], dead)
             for _ in range(dice.randint(1, 3)):

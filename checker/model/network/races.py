@@ -1,9 +1,11 @@
 """Recognises the rare races in a run, so that a report can say how often each was reached."""
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from typing import get_args
 
 from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk, Stop
+from malachi_model.checker.model.network.costs import batch_of
 from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Truth
@@ -13,16 +15,20 @@ from malachi_model.reference.target.messages import (
     CheckDisk,
     Fence,
     Handover,
+    Health,
     ListCopies,
     ListTopics,
     Locate,
+    Members,
     Message,
     Moved,
     MoveReplica,
     Operate,
+    Probe,
     RecordSeal,
     Remove,
     Replicate,
+    Routed,
     Status,
     Tail,
     ToCoordinator,
@@ -51,6 +57,11 @@ RACES: Mapping[str, str] = {
     "stale-ring": "a request is sent to a vnode that has given its topic away",
     "early-request": "a request reaches a new vnode before the handover",
     "repeated-handover": "a handover arrives again",
+    "blank-probe": "a vnode probes a disk that is lost",
+    "parts-meet": "two parts of one batch reach the same segment",
+    "drained-copy": "a move takes a copy from a retired broker",
+    "late-members": "a vnode gets an older membership than its own",
+    "loss-by-health": "a further listed disk is lost after a yes of CheckHealth",
 }
 LOSSES = (LoseDisk, DamageCopy)
 UNEVENTFUL = frozenset({*get_args(ToFrontend | ToCoordinator), ListCopies, ListTopics, CheckDisk})
@@ -66,6 +77,12 @@ class Races:
         self.reached: set[str] = set()
         self._lost: set[Disk] = set()
         """The disks that a segment listed when they were lost."""
+        self._calls_at_last_loss = 0
+
+    def is_health_confirmed(self) -> bool:
+        """Whether a check of health that was asked for after the last loss has said yes."""
+        later = islice(self.truth.calls.values(), self._calls_at_last_loss, None)
+        return any(isinstance(call.result, Health) and call.result.is_healed for call in later)
 
     def observe(self, played: Played) -> None:
         """Take note of the step that the network has just taken."""
@@ -75,6 +92,7 @@ class Races:
         is_death = isinstance(played.action, Stop) and played.action.is_final
         if isinstance(played.action, LOSSES) or (is_death and isinstance(before, Store)):
             self.reached.update(self._of_loss(played))
+            self._calls_at_last_loss = len(self.truth.calls)
         elif isinstance(before, Coordinator):
             if not isinstance(played.action, Deliver) and self._do_failovers_overlap():
                 self.reached.add("two-failovers")
@@ -82,7 +100,7 @@ class Races:
             self.reached.update(_at_store(self.truth, before, message))
         elif isinstance(before, Vnode) and message is not None:
             self.reached.update(_at_vnode(before, message))
-            if before.ring and any(
+            if isinstance(message, Routed) and any(
                 isinstance(sent, Moved) and sent.request is not None and before.ring == sent.ring
                 for _, sent in played.sent
             ):
@@ -105,6 +123,8 @@ class Races:
         if isinstance(played.action, LoseDisk | Stop) and played.before.disk in listed:
             if self._lost and self._lost.isdisjoint(listed):
                 yield "disks-in-turn"
+            if self._lost and self.is_health_confirmed():
+                yield "loss-by-health"
             self._lost.add(played.before.disk)
         for segment in segments:
             lost = sum(self.truth.copy_on(disk, segment) is None for disk in segment.replicas)
@@ -120,13 +140,12 @@ def races_at(truth: Truth, node: Node, message: Message) -> Iterator[str]:
         yield from _at_vnode(node, message)
 
 
-def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
+def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:
     match message:
-        case Append(request, segment) if (copy := store.copies.get(segment.id)) is not None:
-            if copy.status is Status.REMOVED:
-                yield "late-batch"
-            if request in copy.span.requests:
-                yield "repeated-batch"
+        case Append():
+            yield from _of_batch(store, message)
+        case Probe(disk) if disk != store.disk:
+            yield "blank-probe"
         case Replicate(segment, span) if (copy := store.copies.get(segment.id)) is not None:
             if copy.status is Status.FENCED and copy.span.end < span.end:
                 yield "late-record"
@@ -144,7 +163,21 @@ def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:  #
             return
 
 
-def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:
+def _of_batch(store: Store, append: Append) -> Iterator[str]:
+    request, segment_id = append.request, append.segment.id
+    copy = store.copies.get(segment_id)
+    if copy is None:
+        if segment_id.seq < store.expired.get(segment_id.range_id, 0):
+            yield "late-batch"
+    elif copy.status is Status.REMOVED:
+        yield "late-batch"
+    elif request in copy.span.requests:
+        yield "repeated-batch"
+    elif batch_of(request) != request and batch_of(request) in map(batch_of, {*copy.span.requests}):
+        yield "parts-meet"
+
+
+def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
     match message:
         case Handover():
             if vnode.ring:
@@ -159,6 +192,10 @@ def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:
             segment = topic.segment(segment_id)
             if segment is not None and segment.moves > moves:
                 yield "late-move"
+            elif message.old.broker in vnode.membership.retired:
+                yield "drained-copy"
+        case Members(membership) if membership.version < vnode.membership.version:
+            yield "late-members"
         case Operate(request, command, version) if topic := _topic(vnode, topic_of(command)):
             decided = vnode.entries[topic.name].decided.get(request.client)
             if topic.version > version and (decided is None or decided[0] < request.number):

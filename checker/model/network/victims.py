@@ -1,9 +1,8 @@
 """Draws whom the faults of a random run hit. Most runs lose only what the promise covers."""
 
-from malachi_model.checker.model.network.actions import Ask, DamageCopy, LoseDisk, Stop
+from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Stop
 from malachi_model.checker.model.network.mixes import Dice, Mix
 from malachi_model.checker.model.network.player import Player
-from malachi_model.reference.target.messages import Health
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
 
@@ -49,20 +48,6 @@ class Victims:
         segment_id = copies[-1] if self.dice.chance(0.5) else self.dice.choice(copies)
         return DamageCopy(broker, segment_id) if self._may_lose(broker, segment_id) else None
 
-    def is_loss_permitted(self) -> bool:
-        """Whether a check of health that was asked for after the last loss has said yes."""
-        for played in reversed(self.player.played):
-            match played.action:
-                case Ask(request):
-                    result = self.player.truth.calls[request].result
-                    if isinstance(result, Health) and result.is_healed:
-                        return True
-                case LoseDisk() | DamageCopy() | Stop(is_final=True):
-                    break
-                case _:
-                    pass
-        return False
-
     def _may_lose(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
         if self.mix.is_reckless:
             return True
@@ -70,6 +55,6 @@ class Victims:
         if layout.settings.replicas <= losses.majority:
             return False
         if self.mix.trusts_health:
-            return self.is_loss_permitted()
+            return self.player.races.is_health_confirmed()
         others = set(layout.brokers) - self.network.dead - {broker}
         return len(others) >= losses.majority and losses.allows(broker, segment_id)
