@@ -46,12 +46,15 @@ def best_move(
 
     A move helps if it replaces a disk that is gone, or else if the segment then spans more domains.
     """
+    if not gone and policy.spread_by is None:
+        return None
     disk_of = {disk.broker: disk for disk in live}
+    ranked = ranking(segment.id, disk_of)
     spanned = _domains(settings, policy, (disk.broker for disk in segment.replicas))
     best, best_gain = None, (False, spanned)
     for old in segment.replicas:
         kept = [disk.broker for disk in segment.replicas if disk != old]
-        for broker in ranking(segment.id, disk_of):
+        for broker in ranked:
             if broker in kept or disk_of[broker] == old:
                 continue
             covered = _domains(settings, policy, [*kept, broker])
