@@ -50,7 +50,7 @@ def proceed(job: Job, consume: Consume, view: Topic) -> Wait | Result:
     sources = view.sources_of(consume.range_id)
     cursor, skips = _progress(job, consume)
     if is_beyond_end(view, consume.range_id, cursor):
-        return BEYOND_THE_END
+        return refuse(job, consume)
     for index in range(cursor.source, len(sources)):
         log = view.logs[sources[index]]
         if index > cursor.source:
@@ -82,6 +82,15 @@ def is_beyond_end(view: Topic, range_id: RangeId, cursor: Cursor) -> bool:
         return True
     log = view.logs[sources[cursor.source]]
     return log.head is None and cursor.offset > log.edge
+
+
+def refuse(job: Job, consume: Consume) -> Wait | Result:
+    """[TGT-62] Refuse a cursor that seems to lie beyond the end, if it is still the client's."""
+    cursor, _ = _progress(job, consume)
+    if cursor != consume.cursor:
+        # The job has moved it by a newer view, which has overtaken the one that denies it.
+        return ask(replace(job, segment=None), consume)
+    return BEYOND_THE_END
 
 
 def successors(view: Topic, retired: RangeId) -> tuple[Successor, ...]:

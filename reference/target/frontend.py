@@ -235,6 +235,8 @@ def _hear_store(  # noqa: PLR0911 - one case for each reply
             assert isinstance(job.operation, Produce)
             return producing.leave_segment(job, job.operation, reply, front.suspects)
         case PastEnd():
+            if isinstance(job.operation, Consume):
+                return consuming.refuse(job, job.operation)
             return consuming.BEYOND_THE_END
         case Served():
             if isinstance(job.operation, Commit):
