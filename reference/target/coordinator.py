@@ -222,6 +222,10 @@ def heal(
         wanting = {
             disk: report for disk, report in reports.items() if not _is_confirmed(report, segment)
         }
+    led = reports.get(segment.primary)
+    if led is not None and led.status is Status.OPEN and led.end > segment.start:
+        # The primary has missed its fence, and may remind its followers for ever. A tail ends that.
+        wanting[segment.primary] = led
     if not sources:
         # A move may have listed a disk that was just lost, in the place of the last good one.
         sources = _whole_copies(coordinator, segment)
