@@ -19,7 +19,14 @@ from malachi_model.reference.target.messages import (
     Sends,
     Status,
 )
-from malachi_model.reference.target.values import Disk, Membership, RequestId, Segment, Settings
+from malachi_model.reference.target.values import (
+    Address,
+    Disk,
+    Membership,
+    RequestId,
+    Segment,
+    Settings,
+)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, VnodeId
@@ -52,7 +59,8 @@ def questions(settings: Settings, request: RequestId, survey: Survey) -> Sends:
     """[TGT-64] Ask the vnodes that have not answered, or if all have, the brokers."""
     if vnodes := _silent_vnodes(settings, survey):
         return tuple(Send(vnode, Audit(request)) for vnode in vnodes)
-    return tuple(Send(broker, ListCopies(request)) for broker in _silent_brokers(settings, survey))
+    brokers = _silent_brokers(settings, survey) or _lagging_brokers(settings, survey)
+    return tuple(Send(broker, ListCopies(request)) for broker in brokers)
 
 
 def verdict(settings: Settings, survey: Survey) -> Health:
@@ -105,3 +113,15 @@ def _silent_vnodes(settings: Settings, survey: Survey) -> list[VnodeId]:
 def _silent_brokers(settings: Settings, survey: Survey) -> list[Broker]:
     brokers = survey.membership.in_service(settings)
     return [broker for broker in brokers if broker not in survey.inventories]
+
+
+def _lagging_brokers(settings: Settings, survey: Survey) -> list[Address]:
+    """Return the brokers with short copies, if nothing else is in the way.
+
+    A seal needs only a majority, so a busy cluster always has a copy that is short for a few ticks.
+    If the check did not wait for those that it has seen, it would never say yes.
+    """
+    obstacles = verdict(settings, survey).obstacles
+    if any(obstacle.reason is not Reason.SHORT for obstacle in obstacles):
+        return []
+    return sorted({obstacle.node for obstacle in obstacles})
