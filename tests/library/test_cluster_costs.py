@@ -1,0 +1,115 @@
+"""What the target sends and keeps grows with its work. Without its guard, each cost runs away."""
+
+from dataclasses import replace
+
+import pytest
+
+from bench import target_costs
+from malachi_model import Cluster, Policy, RetentionPolicy, Roles
+from malachi_model.reference.target import brokers, closing, store
+from malachi_model.spec.maps import Map
+from tests.support.unguarded_roles import deliver_all, roles_with
+
+SIZE = 30
+
+
+def feed_at_each_batch(segment, copy, lead):
+    is_new_batch = any(end < copy.span.end for end in lead.sent.values())
+    return store.feed_followers(segment, copy, replace(lead, sent=Map()) if is_new_batch else lead)
+
+
+def level_at_each_report(_before, heard):
+    return closing.write_backs(heard)
+
+
+def send_all_at_once(_settings, transfers, _inventories, sends):
+    return transfers, list(sends)
+
+
+@pytest.mark.parametrize(
+    ("case", "needed", "unguarded"),
+    [
+        (target_costs.backlog, 2 * SIZE, {"store.feed_followers": feed_at_each_batch}),
+        (target_costs.crowd, 2 * SIZE, {"store.feed_followers": feed_at_each_batch}),
+        (target_costs.failover, SIZE, {"closing.level": level_at_each_report}),
+        (target_costs.healing, SIZE, {"pacing.pace": send_all_at_once}),
+    ],
+)
+def test_each_record_is_sent_about_once_to_each_store_that_needs_it(case, needed, unguarded):
+    assert needed <= case(SIZE) <= needed + 1
+    assert case(SIZE, roles_with(unguarded)) > 5 * needed
+
+
+def test_an_empty_poll_does_not_grow_with_the_segments():
+    few = target_costs.empty_poll(5)
+    assert target_costs.empty_poll(50) < 1.1 * few
+    whole_views = roles_with({"views.fetched": lambda topic, _fetch: topic})
+    assert target_costs.empty_poll(50, whole_views) > 3 * few
+
+
+def with_sealed_segments(count, **settings):
+    cluster = Cluster(**settings)
+    cluster.create_topic("t")
+    for _ in range(count):
+        cluster.produce("t", b"x")
+        cluster.roll("t")
+    return cluster
+
+
+def moves_in(cluster):
+    return sum(segment.moves for segment in cluster.segments("t"))
+
+
+@pytest.mark.parametrize(("settings", "does_move"), [({}, False), ({"grace": 0}, True)])
+def test_a_short_absence_moves_nothing(settings, does_move):
+    cluster = with_sealed_segments(4, brokers=4, **settings)
+    for _ in range(3):
+        cluster.stop("b1")
+        for _ in range(6):
+            cluster.tick("c1")
+            deliver_all(cluster)
+        cluster.start("b1")
+        cluster.settle()
+    assert (moves_in(cluster) > 0) == does_move
+
+
+def count_for_each_alone(settings, absences, coordinator, suspects):
+    others = {key: count for key, count in absences.items() if key[0] != coordinator}
+    return brokers.count_absences(settings, absences, coordinator, suspects).update(others)
+
+
+def moves_in_a_quarrel(roles):
+    cluster = with_sealed_segments(4, brokers=4, coordinators=2, roles=roles)
+    for _ in range(50):
+        cluster.tick("c1", ["b1"])
+        cluster.tick("c2", ["b2"])
+        deliver_all(cluster)
+    return moves_in(cluster)
+
+
+def test_two_coordinators_that_disagree_move_nothing():
+    assert moves_in_a_quarrel(Roles()) == 0
+    assert moves_in_a_quarrel(roles_with({"brokers.count_absences": count_for_each_alone})) > 8
+
+
+def test_a_dead_coordinator_spares_no_dead_broker():
+    cluster = with_sealed_segments(4, brokers=4, coordinators=2)
+    cluster.settle()
+    cluster.stop("c2")
+    cluster.stop("b1")
+    cluster.settle()
+    assert all(cluster.holders(each) == ["b2", "b3", "b4"] for each in cluster.segments("t"))
+
+
+def test_a_store_keeps_one_number_for_all_expired_segments():
+    latest = {}
+
+    def watched(state, event):
+        latest[state.disk.broker] = state
+        return store.step(state, event)
+
+    policy = Policy(retention=RetentionPolicy(max_bytes=80))
+    cluster = with_sealed_segments(20, policy=policy, roles=Roles(store=watched))
+    cluster.settle()
+    assert len(cluster.segments("t")) == 2
+    assert [(len(each.copies), len(each.expired)) for each in latest.values()] == [(2, 1)] * 3

@@ -1,0 +1,16 @@
+"""Roles of the target in which a test has replaced some functions, to take a guard away."""
+
+from malachi_model import Roles
+from malachi_model.checker.library.own_functions import Watch
+from malachi_model.checker.library.replacing import roles_replacing
+
+
+def roles_with(functions):
+    """Return roles that call these functions, which are named as `store.committed_end`."""
+    return roles_replacing(Roles(), functions, Watch())
+
+
+def deliver_all(cluster):
+    """Let all messages of a `Cluster` arrive, oldest first, and fire no timer."""
+    while cluster.in_flight:
+        cluster.deliver()
