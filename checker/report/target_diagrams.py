@@ -18,12 +18,14 @@ ANSWERS = (
     *(messages.Response, messages.View, messages.Decided, messages.Moved, messages.Joined),
     *(messages.Holds, messages.Stored, messages.Absent, messages.Closed, messages.Served),
     *(messages.Fenced, messages.Inventory, messages.Formatted),
+    *(messages.Present, messages.PastEnd, messages.Audited),
 )
 """The messages that are drawn as dashed arrows."""
 TERMS = {
     r"([\w.-]+)/r(\d+)/s(\d+)": r"\g<0> is segment \3 of range \2 of the topic \1.",
     r"(?:Request|Response) (([\w-]+)\.(\d+))": r"\1 is request \3 of the client \2.",
-    r"([\w-]+)#\d+": r"\g<0> is a new disk of \1.",
+    r"([\w-]+)#\d+(?![\d#]|\.\d)": r"\g<0> is a new disk of \1.",
+    r"([\w-]+)(?:#\d+)+\.(\d+)": r"\g<0> is a part of the batch of \1.\2.",
     " ticks": "When a node ticks, its timer fires.",
     "<says>": "An arrow is drawn when its message arrives.",
     "<answers>": "A dashed arrow is an answer.",

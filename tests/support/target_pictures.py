@@ -6,24 +6,12 @@ from malachi_model.checker.model.network.actions import Deliver, Drop, LoseDisk,
 from malachi_model.checker.model.network.wording import message_text
 from malachi_model.checker.report.messages import Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, sequence_svg
+from malachi_model.checker.report.target_diagrams import ANSWERS
 from malachi_model.reference.target.messages import AddVnode, Describe
 from tests.support.target_stage import Stage, batch, either, kind
 
 LANES = {"p": "client", "f": "frontend", "c": "coordinator", "v": "vnode", "b": "broker"}
 """The roles by the first letter of a node's name, from left to right."""
-ANSWERS = {
-    "Response",
-    "View",
-    "Decided",
-    "Moved",
-    "Holds",
-    "Stored",
-    "Fenced",
-    "Inventory",
-    "Joined",
-    "Present",
-    "Formatted",
-}
 POLLS = {"ListTopics", "ListCopies"}
 LEGEND = (
     "t/r0/s0 is segment 0 of range 0 of the topic t, and p1.1 is request 1 of the client p1. "
@@ -64,9 +52,9 @@ class Film:
         self.steps.append(ShownStep(caption, tuple(shown)))
 
     def _arrow(self, played):
-        sender, to, name, _ = played.action.id
+        sender, to, _, _ = played.action.id
         self.nodes |= {sender, to}
-        style = "answers" if name in ANSWERS else "says"
+        style = "answers" if isinstance(played.message, ANSWERS) else "says"
         if isinstance(played.action, Drop) or to in self.stage.network.stopped:
             style = "loses"
         return Message(style, lane(sender), lane(to), message_text(played.message))

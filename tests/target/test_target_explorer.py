@@ -175,6 +175,9 @@ def test_any_choices_lead_to_a_link_and_a_case_that_play_again(seed):
         ("target", {"search": 5}, "check --protocol target"),
         ("target", {"save": True}, "at least one step"),
         ("T999", {}, "there is no defect 'T999'"),
+        ("open=target&revision=3", {}, "revision 3 of the target protocol is unknown"),
+        ("open=target&revision=x", {}, "`revision` is no number"),
+        ("open=T999&steps=next", {}, "revision 1 .* has no stored run 'T999'"),
     ],
 )
 def test_what_cannot_be_done_is_refused(link, more, said):

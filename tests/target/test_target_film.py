@@ -12,10 +12,13 @@ from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.network.actions import Fire
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.revision1.defects import FIRST_DEFECTS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import target_lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError
+from malachi_model.checker.tools.explorer.screens import link_with_file
 from malachi_model.checker.tools.explorer.target_film import film_of
+from malachi_model.checker.tools.explorer.target_old_runs import old_run
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk, open_target
 from malachi_model.reference.target.messages import Send
 from tests.target.test_target_explorer import after_losing, ask, choose, picture
@@ -44,6 +47,27 @@ def test_a_released_link_opens_at_the_same_step(old):
 
     assert (screen.at, len(screen.labels) - 1) == (old["at"], old["steps"])
     assert screen.labels[screen.at] == old["label"]
+    assert "revision=1" in screen.link
+    assert "revision 1 of the protocol" in screen.notices[-1]
+    assert not any("whether healing" in choice.label for choice in screen.choices)
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=10)
+@pytest.mark.parametrize("name", sorted(FIRST_DEFECTS - {"T35", "T48"}))
+def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
+    """T35 was not released, and the released run of T48 breaks no promise."""
+    steps = len(old_run(name).steps)
+
+    assert ask(f"open={name}&steps={','.join(['next'] * steps)}").breaking == [steps]
+
+
+def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
+    for opened, is_probed in (("target", True), ("open=target&steps=none", False)):
+        done = ask(choose(ask(opened), "produce", "all messages").link, save=True)
+
+        assert any("Probe" in label for label in done.labels) == is_probed
+        assert ask(str(link_with_file("explored.toml", done.saved))).labels == done.labels
 
 
 @pytest.mark.slow_except("target-lesson-1")
@@ -86,7 +110,7 @@ def test_a_reader_leaves_a_lesson_and_comes_back():
 
 
 def test_the_terminal_plays_a_lesson_with_its_reasons(monkeypatch, capsys):
-    monkeypatch.setattr("sys.stdin", io.StringIO("n\n" * 6 + "a 2\n"))
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n" * 7 + "a 2\n"))
 
     assert run(["explore", "target-lesson-1", "--terminal"]) == Exit.OK
 
@@ -109,12 +133,12 @@ def test_the_same_message_gets_the_reason_of_the_code_that_ran():
 
 def test_a_message_that_the_explorer_has_never_seen_is_drawn():
     @dataclass(frozen=True, slots=True)
-    class Probe:
+    class Ping:
         """Asks a store whether it is there."""
 
         attempt: int
 
-    roles = replace(Roles(), coordinator=lambda node, _: (node, (Send("b1", Probe(1)),)))
+    roles = replace(Roles(), coordinator=lambda node, _: (node, (Send("b1", Ping(1)),)))
     walk = TargetWalk(open_target("target", ""), "specified")
     walk.player = Player(walk.subject.layout, roles)
     walk.play("", Fire("c1"))
@@ -122,7 +146,7 @@ def test_a_message_that_the_explorer_has_never_seen_is_drawn():
     film = film_of(walk, walk)
 
     (flight,) = film.flights
-    assert (flight.kind, flight.meaning, flight.is_routine) == ("Probe", Probe.__doc__, False)
+    assert (flight.kind, flight.meaning, flight.is_routine) == ("Ping", Ping.__doc__, False)
     assert {"Deliver", "Drop"} <= {choice.label for choice in film.menus[flight.id]}
 
 
@@ -145,7 +169,8 @@ def test_a_held_message_stays_in_flight_even_if_the_run_had_delivered_it():
     rest = played_on(sent, held=(slow.id,))[-1]
 
     assert rest.film.flights == [slow]
-    assert "[0: missing]" in picture(rest).partition("b4 store")[2]
+    assert "b3 -> b4: Replicate no records of t/r0/s0" in rest.labels
+    assert picture(rest).count("[0: p1.1 ✓]") == 3
 
 
 @pytest.mark.slow
@@ -181,15 +206,47 @@ def test_a_node_offers_an_old_message_once_more():
     assert [flight.kind for flight in film.flights] == ["Holds"]
 
 
+def test_only_revision_1_opens_a_head_on_lost_disks():
+    steps = ("b3 loses", "b4 loses", "produce", "all messages")
+
+    old, new = choose(ask("open=target&revision=1"), *steps), choose(ask("target"), *steps)
+
+    assert old.sides[0].verdict.startswith("The protocol has listed disks")
+    assert "on b3#1 b4#2 b1, open" in picture(new)
+    assert "=> stored at offset 0" in picture(new)
+
+
+def test_a_head_is_shown_as_proposed_until_a_majority_is_present():
+    one, two = (after("target-lesson-1", f"{each} -> v1: Present") for each in ("b3", "b4"))
+
+    assert "on b3 b4 b1, proposed: 1 present" in picture(one)
+    assert "proposed" not in picture(two)
+    assert "TGT-55" in [clause.id for reason in two.film.reasons for clause in reason.clauses]
+
+
 @pytest.mark.slow
-def test_a_head_on_lost_disks_is_blamed_on_the_protocol_and_not_on_the_faults():
-    stuck = choose(ask("target"), "b3 loses", "b4 loses", "produce", "all messages")
+def test_a_broker_is_replaced_by_the_requests_that_a_frontend_offers():
+    changes = ("add the broker b5", "all messages", "retire the broker b3", "all messages")
+    check = ("whether healing", "all messages")
+    waiting = choose(after_losing(), *changes, *check)
 
-    (ended,) = choose(stuck, "the faults end").sides
+    *shown, rest = played_on(waiting)
 
-    assert stuck.sides[0].verdict.startswith("The protocol has listed disks")
-    assert ended.verdict.startswith("A known fault")
-    assert ended.notes[0].startswith("dead-head")
+    assert "b5 (not joined)" in picture(after_losing())
+    assert "b5 (not joined)" not in picture(waiting)
+    assert "b3 (retired)" in picture(waiting)
+    assert "=> not healed: t/r0/s0 lists the retired broker b3" in picture(waiting)
+    assert "Members" not in {each.film.arrived.kind for each in shown if each.film.arrived}
+    assert "=> healed" in picture(choose(rest, *check))
+
+
+def test_after_a_split_a_batch_is_divided_and_the_parent_has_a_last_page():
+    split = choose(ask("target"), "split", "all messages")
+
+    done = choose(split, "produce 2 records", "all messages", "consume t/r0", "all messages")
+
+    assert picture(done).count("stored at offset 0") == 2
+    assert "goes on in t/r1 and t/r2" in picture(done)
 
 
 def test_the_records_of_a_long_segment_share_cells_up_to_each_end():

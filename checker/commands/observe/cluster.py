@@ -598,7 +598,7 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         is_unharmed = each["harm"]["kind"] == each["harm"]["invariant"]
         what = "an invariant is broken" if is_unharmed else "clients are harmed"
         yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
-        yield from failure_lines(each, "run")
+        yield from failure_lines(each, "judge")
     for each in report["known"]:
         yield f"known failure: {each['call']}, {each['place']} ({counted(each['runs'], 'run')})"
     yield from report["unjudged"]
@@ -651,7 +651,7 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
     if failure.get("case"):
         yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
         if failure.get("law", "") is None:
-            yield "  `run` finds no invariant broken in it: only the history shows this harm."
+            yield "  `judge` finds no invariant broken in it: only the history shows this harm."
     elif "case" in failure:
         yield "  Not saved: `conform run` has one log for each segment, and does not see it there."
     yield f"  See it again: {failure['again']}"

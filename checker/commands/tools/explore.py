@@ -84,7 +84,8 @@ def explore(
     is served on 127.0.0.1 until Ctrl-C.
 
     With --protocol target and no WHAT, you choose each delivery, timer, fault and request in a
-    cluster of the target protocol. Its defects (T01) and cases open without that option.
+    cluster of the target protocol. Its lessons (target-lesson-1 to target-lesson-4), defects (T01)
+    and cases open without that option.
     """
     if is_listed:
         say("\n".join(menu_lines(catalog())))

@@ -339,7 +339,7 @@ class CallCaseRun:
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, case_types.ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
-                raise StepError(number, f"{said}, or give this case to `malachi-model run`")
+                raise StepError(number, f"{said}, or give this case to `malachi-model judge`")
             try:
                 self.run_step(step)
             except MalformedError as error:

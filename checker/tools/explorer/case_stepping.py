@@ -56,7 +56,7 @@ class CaseSnapshot:
 
 
 class CallStepper:
-    """Executes a case file of frontend calls step by step, as `malachi-model run` does.
+    """Executes a case file of frontend calls step by step, as `malachi-model judge` does.
 
     To go back, it replays the case from the start.
     """

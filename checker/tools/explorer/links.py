@@ -43,9 +43,13 @@ class Link:
     """The text of a case file, compressed and encoded for a URL."""
     log: str = ""
     """An excerpt of an event log, compressed and encoded for a URL."""
+    revision: int | None = None
+    """Of the target protocol. A link that has steps and names none is of the first."""
 
     def __str__(self) -> str:
         said = {each.name: getattr(self, each.name) for each in fields(self)}
+        # A link that is cut off must not lose its revision, so that comes early.
+        said = {"open": self.open, "revision": self.revision} | said
         said["steps"] = None if self.steps is None else ",".join(self.steps) or "none"
         given = {key: str(value) for key, value in said.items() if value not in {"", None}}
         return "&".join(f"{key}={quote(value, safe=':,=+')}" for key, value in given.items())
@@ -60,9 +64,10 @@ def parse_link(text: str) -> Link:
     known = {each.name for each in fields(Link)}
     said = {key: unquote(value) for key, _, value in pairs if key in known}
     at, frame = _pop_number(said, "at"), _pop_number(said, "frame")
+    revision = _pop_number(said, "revision")
     steps = said.pop("steps", None)
     taken = None if steps is None else () if steps in {"", "none"} else tuple(steps.split(","))
-    return Link(**said, at=at, frame=frame, steps=taken)
+    return Link(**said, at=at, frame=frame, steps=taken, revision=revision)
 
 
 def _pop_number(said: dict[str, str], key: str) -> int | None:

@@ -46,7 +46,7 @@ def violations_of_run(path: stages.Path) -> dict[str, Violated]:
 
 
 def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
-    """Return whether `malachi-model run` takes the same steps for a case as the trace has."""
+    """Return whether `malachi-model judge` takes the same steps for a case as the trace has."""
     run = scope_cases.new_scope_run(case)
     with suppress(MalformedError):
         run.result()

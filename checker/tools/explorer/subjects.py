@@ -403,12 +403,12 @@ def refuse_long_run(steps: int) -> None:
     if steps > MOST_STEPS:
         raise ExplorerError(
             f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}:"
-            " `malachi-model run --story` plays longer cases"
+            " `malachi-model judge --story` plays longer cases"
         )
 
 
 def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubject:
-    """Play a case file as `malachi-model run` does, and return `subject` with that run stored.
+    """Play a case file as `malachi-model judge` does, and return `subject` with that run stored.
 
     Some results need the whole run: outcomes that differ from what the case expects, and liveness
     goals that are never reached. They are attached as notes to the steps concerned.

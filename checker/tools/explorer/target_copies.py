@@ -1,6 +1,6 @@
 """Draws the copies of a segment. All get the same cells, so that they are aligned by offset."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 
 from malachi_model.checker.model.network.truth import Truth, disk_name, request_name, segment_name
@@ -14,14 +14,20 @@ MOST_CELLS = 5
 """In a longer segment, the records between two ends share a cell."""
 
 
-def columns_of(truth: Truth, lost: Collection[Disk]) -> Iterator["Column"]:
-    """Yield a column for each segment that is listed, or that a disk still has."""
+def columns_of(
+    truth: Truth, lost: Collection[Disk], proposed: Iterable[Segment] = ()
+) -> Iterator["Column"]:
+    """Yield a column for each segment that is listed or proposed, or that a disk still has."""
     for name in sorted(truth.listings):
         for segment in sorted(truth.segments_ever(name), key=lambda each: each.id):
             column = Column(truth, segment, lost)
             statuses = {copy.status for copy in column.copies.values()}
             if column.is_listed or statuses - {Status.REMOVED}:
                 yield column
+    for head in {each.id: each for each in proposed}.values():
+        # A vnode that has handed a topic over may still have a proposal for it.
+        if head.id.seq >= truth.log(head.id.range_id).next_seq:
+            yield Column(truth, head, lost)
 
 
 class Column:
@@ -31,6 +37,7 @@ class Column:
         self.segment = segment
         self.name = segment_name(segment.id)
         self.is_listed = truth.topic(segment.id.range_id.topic).segment(segment.id) is not None
+        self.is_proposed = segment.id.seq >= truth.log(segment.id.range_id).next_seq
         self.copies = {
             store.disk: store.copies[segment.id]
             for store in truth.stores.values()
@@ -51,7 +58,9 @@ class Column:
         """Return the offsets, with the seal and the acknowledged end."""
         cells = [Box("offset", _offsets(start, end)) for start, end in pairwise(self.ends)]
         boxes = list(self._marked(cells, is_labelled=True))
-        return Box("copy", self.name, "" if self.is_listed else "expired", boxes)
+        return Box(
+            "copy", self.name, "" if self.is_listed or self.is_proposed else "expired", boxes
+        )
 
     def copy_at(self, store: Store) -> Box:
         """Return what a store has of the segment."""
@@ -65,7 +74,7 @@ class Column:
         elif copy is not None and copy.status is not Status.OPEN:
             part += f", {copy.status.value}"
         cells = [self._cell(store, start, end) for start, end in pairwise(self.ends)]
-        style = "" if self._is_replica(store) else "unlisted"
+        style = "" if self._is_replica(store) or self.is_proposed else "unlisted"
         boxes = list(self._marked(cells, fence))
         return Box("copy", self.name, part, boxes, style, self._lead_text(store))
 
@@ -78,6 +87,8 @@ class Column:
             if segment.seal is not None:
                 return "replica"
             return "primary" if store.disk == segment.primary else "follower"
+        if self.is_proposed and store.disk in segment.replicas:
+            return "proposed"
         if store.disk in self.copies:
             return "not listed"
         was_here = any(disk.broker == store.disk.broker for disk in self.lost)

@@ -6,6 +6,7 @@ from dataclasses import fields
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.transport import Network
 from malachi_model.checker.model.network.truth import (
     disk_name,
     range_name,
@@ -21,15 +22,19 @@ from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import RequestId
+from malachi_model.reference.target.values import Membership, RequestId
 from malachi_model.reference.target.vnode import Vnode
 
 WORDS = {
     "v1, f1, b1, c1": "A vnode, a frontend, a broker with its store, and a coordinator.",
     "p1.2": "The second request of the client p1.",
+    "p1#2.3": "The part of the batch of the request p1.3 that belongs to the range r2.",
     "t/r0/s1": "The segment s1 in the range r0 of the topic t.",
     "on b1 b2 b3": "The disks that a segment lists. The first is its primary.",
+    "proposed": "The vnode has chosen these disks for a head. It opens when a majority is present.",
     "b1#2": "A new disk of the broker b1, after it lost one.",
+    "retired": "A range that takes no more records, or a broker that gets no more copies.",
+    "away 1 of 2": "The broker was suspected at one tick. After two, its copies move.",
     "[0: p1.1]": "The record at offset 0, which the request p1.1 produced.",
     "holds below 2": "The primary knows that this replica has the offsets 0 and 1.",
     "✓, acked 2": "Clients were told of the records below offset 2. These must never be lost.",
@@ -59,11 +64,16 @@ def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
     network, layout = player.network, player.network.layout
     # A defect can give a new disk the id of a lost one.
     in_use = {network.store_of(each).disk for each in layout.brokers if each not in network.dead}
-    columns = list(columns_of(player.truth, player.losses.disks - in_use))
+    proposed = [each.head for vnode in _vnodes(network) for each in vnode.proposals.values()]
+    columns = list(columns_of(player.truth, player.losses.disks - in_use, proposed))
+    membership = membership_of(network)
 
     def draw(name: str) -> Box:
         node = network.nodes[name]
-        boxes = [*(Box("fact", *each) for each in _facts(node)), *_segments(node, columns)]
+        boxes = [
+            *(Box("fact", *each) for each in _facts(node, membership)),
+            *_segments(node, columns),
+        ]
         state = "stopped" if name in network.stopped else ""
         note = "dead" if name in network.dead else state
         return Box("node", name, type(node).__name__.lower(), boxes, style=state, note=note)
@@ -75,21 +85,38 @@ def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
     return [Box("callers", boxes=callers), Box("keepers", boxes=keepers)]
 
 
+def membership_of(network: Network) -> Membership:
+    """Return the newest membership that a vnode has."""
+    return max((vnode.membership for vnode in _vnodes(network)), key=lambda each: each.version)
+
+
+def _vnodes(network: Network) -> list[Vnode]:
+    return [node for node in network.nodes.values() if isinstance(node, Vnode)]
+
+
 def _segments(node: Node, columns: list[Column]) -> Iterator[Box]:
     """Yield what a store has of each segment, or what a vnode lists of it."""
     for column in columns:
         if isinstance(node, Store):
             yield column.copy_at(node)
         elif isinstance(node, Vnode):
-            entry = node.entries.get(column.segment.id.range_id.topic)
-            segment = None if entry is None else entry.topic.segment(column.segment.id)
-            if segment is None:
-                yield Box("gap", column.name)
-            else:
-                text = wording.segment_text(segment).removeprefix(column.name).strip()
-                style = "active" if segment.seal is None else "sealed"
-                lost = " ".join(map(disk_name, column.lost))
-                yield Box("listed", column.name, text, style=style, note=lost and f"lost: {lost}")
+            yield _listing(node, column)
+
+
+def _listing(vnode: Vnode, column: Column) -> Box:
+    range_id = column.segment.id.range_id
+    entry, proposal = vnode.entries.get(range_id.topic), vnode.proposals.get(range_id)
+    segment = None if entry is None else entry.topic.segment(column.segment.id)
+    if segment is not None:
+        text = wording.segment_text(segment).removeprefix(column.name).strip()
+        style = "active" if segment.seal is None else "sealed"
+    elif proposal is not None and proposal.head.id == column.segment.id:
+        disks = " ".join(map(disk_name, proposal.head.replicas))
+        text, style = f"on {disks}, proposed: {len(proposal.present)} present", "proposed"
+    else:
+        return Box("gap", column.name)
+    lost = " ".join(map(disk_name, column.lost))
+    return Box("listed", column.name, text, style=style, note=lost and f"lost: {lost}")
 
 
 def node_values(player: Player) -> dict[str, str]:
@@ -102,12 +129,12 @@ def node_values(player: Player) -> dict[str, str]:
     }
 
 
-def _facts(node: Node) -> Facts:
+def _facts(node: Node, membership: Membership) -> Facts:
     match node:
         case Vnode():
             return _of_vnode(node)
         case Store():
-            return _of_store(node)
+            return _of_store(node, membership)
         case Frontend():
             return _of_frontend(node)
         case Coordinator():
@@ -132,11 +159,23 @@ def _of_vnode(vnode: Vnode) -> Facts:
         for group, range_id in sorted(positions):
             cursor = wording.cursor_text(positions[group, range_id])
             yield f"{group} in {range_name(range_id)}", cursor
+    for broker in vnode.membership.in_service(vnode.settings):
+        counts = [count for (_, absent), count in vnode.absences.items() if absent == broker]
+        if counts:
+            yield broker, f"away {max(counts)} of {vnode.settings.grace}"
+    if vnode.avoided:
+        yield "avoids", " ".join(sorted(vnode.avoided))
 
 
-def _of_store(store: Store) -> Facts:
-    is_first = store.disk in store.settings.first_disks
-    yield "disk", disk_name(store.disk) + ("" if is_first else " (new)")
+def _of_store(store: Store, membership: Membership) -> Facts:
+    note = ""
+    if store.disk.broker in membership.retired:
+        note = " (retired)"
+    elif store.disk.broker not in membership.in_service(store.settings):
+        note = " (not joined)"
+    elif store.disk not in membership.first_disks(store.settings):
+        note = " (new)"
+    yield "disk", disk_name(store.disk) + note
 
 
 def _of_frontend(frontend: Frontend) -> Facts:
@@ -156,6 +195,8 @@ def _job(job: Job) -> str:
         parts.append(f"closes {segment_name(job.closing.segment.id)}, {_fences(job.closing)}")
     elif job.segment is not None:
         parts.append(f"waits for {segment_name(job.segment.id)}")
+    elif job.survey is not None:
+        parts.append(f"has heard {' '.join(sorted([*job.survey.audits, *job.survey.inventories]))}")
     if job.ticks:
         parts.append(f"for {counted(job.ticks, 'tick')}")
     return "; ".join(parts)
@@ -169,6 +210,8 @@ def _fences(closing: Closing) -> str:
 def _of_coordinator(coordinator: Coordinator) -> Facts:
     for segment_id in sorted(coordinator.closings):
         yield f"closes {segment_name(segment_id)}", _fences(coordinator.closings[segment_id])
+    for broker in sorted(coordinator.transfers):
+        yield f"fills {broker}", " ".join(map(segment_name, sorted(coordinator.transfers[broker])))
     if coordinator.joined:
         yield "ring", " ".join(sorted(coordinator.joined))
     for name in sorted(coordinator.views):

@@ -21,7 +21,8 @@ from malachi_model.checker.tools.explorer.screen_types import Reason
 from malachi_model.spec.clauses import TARGET, Clause, clauses
 
 CITING = re.compile(r"\[(TGT-[^]]+)\] (.*)")
-ROLES, DEFECTS = "reference/target/", "checker/model/defects/"
+ROLES = ("reference/target/", "checker/model/revision1/")
+DEFECTS = ("checker/model/defects/", "checker/model/revision1/mistakes.py")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +36,11 @@ class Source:
     lines: Mapping[int, str]
     guards: Mapping[int, str]
     """The comments with which its branches begin, by the first line of code after each."""
+
+    @property
+    def is_defect(self) -> bool:
+        """Whether it belongs to a defect, and not to a role."""
+        return self.path.startswith(DEFECTS)
 
 
 @dataclass(slots=True)
@@ -53,7 +59,7 @@ class Visit:
     @property
     def is_decisive(self) -> bool:
         """Whether it took a guard, or is a defect that took the step."""
-        if self.source.path.startswith(DEFECTS):
+        if self.source.is_defect:
             return bool(self.source.cited) and any(each is not None for each in self.results)
         return bool(self.guards)
 
@@ -66,11 +72,11 @@ def reasons_for(network: Network, action: Action) -> list[Reason]:
     given = {id(part) for part in _parts((played.before, played.message))}
     made = {id(part) for part in _parts((network.nodes[played.node], played.sent))} - given
     deciding = [visit for visit in visits if _has_decided(visit, made)]
-    citing = [it for it in visits if it.source.cited and it.source.path.startswith(ROLES)]
+    citing = [it for it in visits if it.source.cited and not it.source.is_defect]
     if not any(visit.source.cited for visit in deciding):
         deciding += citing[-1:]
     # Of the functions that cite the same clauses, the outermost speaks for all.
-    outermost = {it.source.cited: it for it in deciding if it.source.path.startswith(ROLES)}
+    outermost = {it.source.cited: it for it in deciding if not it.source.is_defect}
     chosen = [it for it in deciding if it.is_decisive or it is outermost[it.source.cited]]
     return [_reason(visit) for visit in sorted(chosen, key=_rank)] or _from_the_chapter(played)
 
@@ -79,7 +85,7 @@ def _has_decided(visit: Visit, made: set[int]) -> bool:
     """Whether a function took a guard, said yes, or made a part of the step's outcome."""
     if visit.is_decisive:
         return True
-    if not visit.source.cited or visit.source.path.startswith(DEFECTS):
+    if not visit.source.cited or visit.source.is_defect:
         return False
     has_said_yes = any(result is True for result in visit.results)
     return has_said_yes or any(id(part) in made for part in _parts(visit.results))
@@ -88,7 +94,7 @@ def _has_decided(visit: Visit, made: set[int]) -> bool:
 def _rank(visit: Visit) -> tuple[bool, bool, bool]:
     """Put a defect first, then guards, and helpers last."""
     source = visit.source
-    return source.path.startswith(ROLES), not visit.guards, source.name.startswith("_")
+    return not source.is_defect, not visit.guards, source.name.startswith("_")
 
 
 def _reason(visit: Visit) -> Reason:
@@ -99,7 +105,7 @@ def _reason(visit: Visit) -> Reason:
         guards=visit.guards,
         place=f"{source.name} in {source.path}",
         code=[(text, number in visit.ran) for number, text in source.lines.items()],
-        is_defect=source.path.startswith(DEFECTS),
+        is_defect=source.is_defect,
     )
 
 
@@ -161,7 +167,7 @@ def _watched(step: Callable[[], Played]) -> tuple[Played, list[Visit]]:
 def _sources_in(file: str) -> dict[tuple[str, int], Source]:
     """Return the functions in a file of the roles or defects, by their name and first line."""
     path = path_in_model(file)
-    if path is None or not path.startswith((ROLES, DEFECTS)):
+    if path is None or not path.startswith(ROLES + DEFECTS):
         return {}
     text = "".join(linecache.getlines(file))
     lines = dict(enumerate(text.split("\n"), 1))

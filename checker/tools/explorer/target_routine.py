@@ -3,13 +3,24 @@
 from collections.abc import Collection, Iterator
 from functools import cache
 
-from malachi_model.checker.model.network.actions import Action, Deliver, Elapse, Fire, MessageId
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    Deliver,
+    Elapse,
+    Fire,
+    MessageId,
+)
 from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.revisions import FIRST
 from malachi_model.checker.model.network.stage import small_layout
 from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.reference.target.messages import AddVnode, Replicate, RetireBroker
+from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.vocabulary import Broker, VnodeId
 
-IDLE_ACTIONS = 200
-"""For so many actions at most, an idle cluster is watched to learn what it sends."""
+MOST_IDLE_MESSAGES = 50
+"""So many messages at most follow one action in the cluster that shows what is routine."""
 
 Traffic = tuple[type, type, str]
 """A kind of message, after the roles of its sender and its receiver."""
@@ -19,7 +30,8 @@ def ticks(player: Player) -> Iterator[Fire]:
     """Yield a tick of each running node that has work at one. It suspects the stopped brokers."""
     network, layout = player.network, player.network.layout
     dead = frozenset(each for each in layout.brokers if each in network.stopped)
-    for node in (*layout.frontends, *layout.coordinators, *sorted(player.truth.joined)):
+    stores = () if layout.revision == FIRST else layout.brokers
+    for node in (*layout.frontends, *layout.coordinators, *sorted(player.truth.joined), *stores):
         if node not in network.stopped:
             yield Fire(node, dead)
 
@@ -53,7 +65,11 @@ def _next_tick(player: Player) -> Fire | None:
 
 
 def is_polling(network: Network, message_id: MessageId) -> bool:
-    """Whether a cluster without requests and faults sends such a message too."""
+    """Whether an idle cluster sends such a message too, or it is a reminder."""
+    message = network.sent.get(message_id)
+    if isinstance(message, Replicate) and not message.span.records:
+        # A stopped follower gets one at each tick.
+        return True
     return _traffic(network, message_id) in _idle_traffic()
 
 
@@ -77,11 +93,21 @@ def _traffic(network: Network, message_id: MessageId) -> Traffic:
 
 @cache
 def _idle_traffic() -> frozenset[Traffic]:
-    player = Player(small_layout())
-    for _ in range(IDLE_ACTIONS):
-        action = next(map(Deliver, player.network.in_flight), None) or _next_tick(player)
-        if action is None:
-            break
-        player.do(action)
-    sent = (envelope.id for played in player.played for envelope in played.sent)
-    return frozenset(_traffic(player.network, message_id) for message_id in sent)
+    network = Network(small_layout(brokers=4))
+    # Vnodes tell each other of the brokers only once these have changed.
+    _settled(network, Ask(RequestId("p1", 1), "f1", AddVnode(VnodeId("v2"))))
+    _settled(network, Ask(RequestId("p1", 2), "f1", RetireBroker(Broker("b4"))))
+    for node in network.nodes:
+        _settled(network, Fire(node))
+    sent = [message_id for node in network.nodes for message_id in _settled(network, Fire(node))]
+    return frozenset(_traffic(network, message_id) for message_id in sent)
+
+
+def _settled(network: Network, action: Action) -> list[MessageId]:
+    """Carry out an action, and deliver and return the messages that follow from it."""
+    network.do(action)
+    arrived: list[MessageId] = []
+    while network.in_flight and len(arrived) < MOST_IDLE_MESSAGES:
+        arrived.append(next(iter(network.in_flight)))
+        network.do(Deliver(arrived[-1]))
+    return arrived

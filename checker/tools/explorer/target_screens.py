@@ -7,8 +7,10 @@ from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Deliver
 from malachi_model.checker.model.network.codecs import message_id_text
+from malachi_model.checker.model.network.revisions import FIRST, LATEST, why_unknown
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.revision1.defects import defect_roles_in
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
 from malachi_model.checker.support.wording import counted
@@ -38,6 +40,10 @@ from malachi_model.checker.tools.explorer.target_walk import (
 )
 from malachi_model.spec.premises import in_words
 
+OLD_REVISION = (
+    f"This run is of revision {FIRST} of the protocol, and is played with its roles."
+    f" The clauses are quoted from revision {LATEST}."
+)
 MOST_HIDDEN = 300
 """Going on passes at most so many routine actions, in case the polling never comes to rest."""
 MOST_DRAWN = 400
@@ -83,8 +89,9 @@ def screen_of_target(link: Link, request: ScreenRequest) -> Screen:
 
 def _open(link: Link, request: ScreenRequest) -> tuple[TargetWalk, int]:
     """Return the whole run of a link, and the frame to show."""
-    is_lesson = link.open in target_lessons()
-    subject = open_lesson(link.open) if is_lesson else open_target(link.open, link.case)
+    revision = _revision_of(link)
+    is_lesson = revision == LATEST and link.open in target_lessons()
+    subject = open_lesson(link.open) if is_lesson else open_target(link.open, link.case, revision)
     walk = TargetWalk(subject, link.rule or subject.rule)
     if link.steps is None:
         walk.take_stored_run()
@@ -97,6 +104,16 @@ def _open(link: Link, request: ScreenRequest) -> tuple[TargetWalk, int]:
             return walk, walk.frames[max(0, min(place.at, len(walk.steps)))]
     stops = _stops(walk)
     return walk, stops[0] if stops and link.steps is None else walk.frames[-1]
+
+
+def _revision_of(link: Link) -> int:
+    """Return the revision of what a link names. A case has its own. Raises ExplorerError."""
+    if link.revision is None:
+        # A name alone is what a user types, and no run that has to stay the same.
+        return LATEST if link.steps is None else FIRST
+    if (reason := why_unknown(link.revision)) is not None:
+        raise ExplorerError(reason)
+    return link.revision
 
 
 def _begins_with(walk: TargetWalk, other: TargetWalk) -> bool:
@@ -148,6 +165,7 @@ def _link_of(given: Link, whole: TargetWalk, frame: int) -> Link:
     return replace(
         given,
         rule="" if whole.rule == whole.subject.rule == SPECIFIED else whole.rule,
+        revision=whole.subject.layout.revision,
         version=version(),
         at=bisect_left(whole.frames, frame),
         frame=None if frame in whole.frames else frame,
@@ -157,14 +175,16 @@ def _link_of(given: Link, whole: TargetWalk, frame: int) -> Link:
 
 def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Screen:
     at, warning = bisect_left(whole.frames, film.frame), version_warning(link)
+    revision = whole.subject.layout.revision
+    defects = [each for each in TARGET_DEFECTS if defect_roles_in(revision, each) is not None]
     rules = [MenuEntry("Rules", SPECIFIED, "As specified")]
-    rules += [MenuEntry("Defects", it.name, f"{it.name}: {it.change}") for it in TARGET_DEFECTS]
+    rules += [MenuEntry("Defects", it.name, f"{it.name}: {it.change}") for it in defects]
     return Screen(
         link=str(_link_of(link, whole, film.frame)),
         title=whole.subject.title,
         about=whole.subject.about,
         scope=TARGET,
-        notices=[warning] * bool(warning),
+        notices=[warning] * bool(warning) + [OLD_REVISION] * (revision == FIRST),
         at=at,
         labels=whole.labels,
         breaking=[len(whole.steps)] * bool(whole.player.breaches),

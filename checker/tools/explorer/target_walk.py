@@ -20,11 +20,14 @@ from malachi_model.checker.model.network.codecs import Step
 from malachi_model.checker.model.network.nodes import Layout, Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.scope_runs import run_of
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.truth import request_name
+from malachi_model.checker.model.revision1.defects import defect_roles_in
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown
@@ -36,6 +39,8 @@ from malachi_model.checker.tools.explorer.subjects import (
     refuse_long_run,
     require_scope,
 )
+from malachi_model.checker.tools.explorer.target_old_runs import old_run
+from malachi_model.checker.tools.explorer.target_picture import membership_of
 from malachi_model.checker.tools.explorer.target_routine import is_polling, ticks
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target import messages
@@ -56,6 +61,8 @@ RECORDED, SETTLE = "next", "all"
 MESSAGES, TIMERS = "Messages in flight", "Timers"
 KEYS = (b"a", b"b")
 GROUP = Group("g")
+GRACE = 2
+"""The grace period of the free cluster. It is short, so that a run to its healing is short too."""
 RECENT_REQUESTS = 6
 OLD_MESSAGES = 2
 """So many of the last messages to a node are offered to arrive once more."""
@@ -76,17 +83,16 @@ class TargetSubject:
 
 
 @lru_cache(maxsize=16)
-def open_target(name: str, packed_case: str) -> TargetSubject:
+def open_target(name: str, packed_case: str, revision: int = LATEST) -> TargetSubject:
     """Return a case of the target, the run of a defect, a scope's start, or the free cluster."""
     if packed_case:
         case = parse(unpack(packed_case))
         assert isinstance(case, TargetCase)
-        refuse_long_run(len(case.steps))
-        script, heading = target_cases.script_of(case), case.heading
-        rule = case.defect or SPECIFIED
-        return TargetSubject(heading.name, heading.about, script.layout, rule, script.steps)
+        return _subject_of(case)
+    if revision == FIRST:
+        return _subject_of(old_run(name))
     if name.lower() == TARGET:
-        layout = small_layout(brokers=4)
+        layout = small_layout(brokers=4, newcomers=1, grace=GRACE)
         return TargetSubject("The target protocol", wording.layout_text(layout), layout)
     if name.lower().startswith(TARGET):
         scope = require_scope(name)
@@ -105,16 +111,29 @@ def open_target(name: str, packed_case: str) -> TargetSubject:
     return TargetSubject(title, about, defect.shown_in.layout, defect.name, script_of_run)
 
 
-def roles_named(rule: str) -> tuple[Roles, str]:
+def _subject_of(case: TargetCase) -> TargetSubject:
+    refuse_long_run(len(case.steps))
+    script, heading = target_cases.script_of(case), case.heading
+    rule = case.defect or SPECIFIED
+    return TargetSubject(heading.name, heading.about, script.layout, rule, script.steps)
+
+
+def roles_named(rule: str, revision: int = LATEST) -> tuple[Roles, str]:
     """Return the true roles or those with a defect, and their label. Raises ExplorerError."""
     if rule == SPECIFIED:
-        return Roles(), "As specified"
+        return roles_in(revision), "As specified"
     defect = target_defect_named(rule)
     if defect is None:
         names = [SPECIFIED, *(each.name for each in TARGET_DEFECTS)]
         listing = "malachi-model defects --protocol target"
         raise ExplorerError(unknown("rule for the target called", rule, names, listing))
-    return defect.roles, f"{defect.name}: {defect.change}"
+    roles = defect_roles_in(revision, defect)
+    if roles is None:
+        raise ExplorerError(
+            f"this run is of revision {revision} of the protocol, which lacks {defect.name}:"
+            f" open {defect.name} alone"
+        )
+    return roles, f"{defect.name}: {defect.change}"
 
 
 class Offer(NamedTuple):
@@ -130,7 +149,7 @@ class TargetWalk:
     def __init__(self, subject: TargetSubject, rule: str) -> None:
         self.subject = subject
         self.rule = rule
-        roles, self.rule_in_words = roles_named(rule)
+        roles, self.rule_in_words = roles_named(rule, subject.layout.revision)
         self.player = Player(subject.layout, roles)
         self.tokens: list[str] = []
         self.steps: list[Step] = []
@@ -306,6 +325,30 @@ def _operations(player: Player, request: RequestId) -> Iterator[messages.Operati
                 yield commands.MergeRanges(first, second)
         yield commands.DeleteTopic(name) if topic.exists else commands.CreateTopic(name, 4)
     yield from (messages.AddVnode(it) for it in sorted(set(truth.settings.tokens) - truth.joined))
+    if player.network.layout.revision > FIRST:
+        yield from _later_operations(player, request)
+
+
+def _later_operations(player: Player, request: RequestId) -> Iterator[messages.Operation]:
+    """Yield the requests that revision 1 lacks, or answers in another way."""
+    network = player.network
+    for name in _topics(player):
+        topic = player.truth.topic(name)
+        ranges = sorted(topic.metadata.ranges)
+        if len(ranges) > 1:
+            value = request_name(request).encode()
+            yield messages.Produce(name, tuple(Record(key, value) for key in KEYS))
+        for range_id in ranges:
+            if not topic.is_active(range_id):
+                yield from _reads(player, range_id)
+    yield messages.CheckHealth()
+    membership = membership_of(network)
+    in_service = membership.in_service(network.layout.settings)
+    for broker in network.layout.brokers:
+        if broker in in_service:
+            yield messages.RetireBroker(broker)
+        elif broker not in membership.retired:
+            yield messages.AddBroker(network.store_of(broker).disk)
 
 
 def _reads(player: Player, range_id: RangeId) -> Iterator[messages.Operation]:

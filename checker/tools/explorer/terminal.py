@@ -326,4 +326,4 @@ def save_case(path: Path, text: str) -> str:
             file.write(text)
     except OSError as error:
         raise ExplorerError(f"{path} is not written ({error.strerror}): name another") from None
-    return f"Saved. `malachi-model run` plays {path}."
+    return f"Saved. `malachi-model judge` plays {path}."

@@ -107,10 +107,10 @@ def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
             wait_for_pause(page)
 
     open_film(page, server, "target")
-    press("n", "n", "Enter", "Enter", *["ArrowRight"] * 4)
+    press("n", "n", "Enter", "Enter", *["ArrowRight"] * 10)
     assert "TGT-3" in text(page, "#reasons")
 
-    press("m", "Enter", "ArrowDown", "Enter", "p")
+    press("m", "Enter", "ArrowDown", "Enter", *["ArrowRight"] * 4)
     assert "Replicate held" in text(page, "#network")
     assert "missing" in node(page, "b4").inner_text()
 
@@ -121,7 +121,7 @@ def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
     press("End", "ArrowLeft")
     assert "Response" in text(page, "#happened")
     page.check("#routine")
-    press("ArrowRight")
+    press("End", "ArrowRight")
     assert text(page, "#happened").endswith("ticks")
 
     page.click("text=The code that ran")

@@ -338,7 +338,7 @@ $("copy").onclick = async () => {
 $("save").onclick = () => ask(() => ({ save: true }), ({ saved }) => {
   const address = URL.createObjectURL(new Blob([saved], { type: "application/toml" }));
   Object.assign(link("", address), { download: "explored.toml" }).click();
-  fill($("done"), prose("`malachi-model run explored.toml` plays it."));
+  fill($("done"), prose("`malachi-model judge explored.toml` plays it."));
 });
 $("file").onchange = () => {
   const [file] = $("file").files, reader = new FileReader();
