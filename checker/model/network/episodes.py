@@ -36,6 +36,8 @@ DAY_MS = 86_400_000
 OUTAGES = (10, 10, 12, 18, 34)
 """For how many ticks a long outage lasts. Each is longer than any timeout of a run."""
 
+Episode = Callable[["Episodes"], None]
+
 
 class Episodes:
     """Draws the episodes of one run, and plays them. The run may have begun in another way."""
@@ -61,32 +63,33 @@ class Episodes:
         self._isolated: Address | None = None
         """The node that a partition has cut off."""
 
-    def _draw_weights(self) -> dict[Callable[[], None], float]:
+    def _draw_weights(self) -> dict[Episode, float]:
         """Draw how often this run has each kind of episode. It has much of a few kinds."""
         focus = self.mix.focus
-        usual = {
-            self._ask_and_overtake: 1.5 + 20 * focus.asking,
-            self._ask_twice: 15 * focus.asking,
-            self._ask_at_once: 8 * focus.asking,
-            self._ask_around_a_write: 10 * focus.asking,
-            self._ask_and_renew_heads: 0.7,
-            self._ask_into_an_outage: 0.5,
-            self._ask_in_series: 0.4,
-            self._tick_the_stores: 1.0,
-            self._tick_a_frontend: 1.5,
-            self._tick_any_node: 0.6,
-            self._coordinate: 4 * focus.coordinating,
-            self._partition: 1.2,
-            self._write_to_a_minority: 1.5 if "roll" in self.mix.kinds else 0.3,
-            self._fault: 2.0,
-            self._release: 1.5,
-            self._repeat: 1.5,
-            self.traffic.repeat_each_kind: 0.3,
-            self._overtake: 0.5,
-            self._suspect_in_turn: focus.coordinating * self._spares(),
+        # Bound methods would form a cycle, which keeps each finished run in memory.
+        usual: dict[Episode, float] = {
+            Episodes._ask_and_overtake: 1.5 + 20 * focus.asking,
+            Episodes._ask_twice: 15 * focus.asking,
+            Episodes._ask_at_once: 8 * focus.asking,
+            Episodes._ask_around_a_write: 10 * focus.asking,
+            Episodes._ask_and_renew_heads: 0.7,
+            Episodes._ask_into_an_outage: 0.5,
+            Episodes._ask_in_series: 0.4,
+            Episodes._tick_the_stores: 1.0,
+            Episodes._tick_a_frontend: 1.5,
+            Episodes._tick_any_node: 0.6,
+            Episodes._coordinate: 4 * focus.coordinating,
+            Episodes._partition: 1.2,
+            Episodes._write_to_a_minority: 1.5 if "roll" in self.mix.kinds else 0.3,
+            Episodes._fault: 2.0,
+            Episodes._release: 1.5,
+            Episodes._repeat: 1.5,
+            Episodes._repeat_each_kind: 0.3,
+            Episodes._overtake: 0.5,
+            Episodes._suspect_in_turn: focus.coordinating * self._spares(),
         }
         if self.mix.trusts_health:
-            usual[self._wait_for_health] = 3.0
+            usual[Episodes._wait_for_health] = 3.0
         return {each: weight * self.dice.choice((0.3, 1, 1, 3)) for each, weight in usual.items()}
 
     def _spares(self) -> int:
@@ -135,7 +138,7 @@ class Episodes:
         episodes, weights = list(self._weights), list(self._weights.values())
         while len(self.script) < end:
             self.traffic.draw_anew()
-            self.dice.choices(episodes, weights)[0]()
+            self.dice.choices(episodes, weights)[0](self)
             if self.dice.chance(0.3):
                 self._restart_all()
 
@@ -216,6 +219,9 @@ class Episodes:
                 self._tick([coordinator], self._suspects())
         if self.dice.chance(0.3):
             self._probe()
+
+    def _repeat_each_kind(self) -> None:
+        self.traffic.repeat_each_kind()
 
     # Requests.
 
