@@ -6,7 +6,7 @@ steps, and finds the states that are one event away from a place at which the ed
 """
 
 import pickle
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import fields, replace
 from random import Random
 from typing import Any, NamedTuple, get_args
@@ -35,6 +35,7 @@ from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
 from malachi_model.checker.model.sampling.step_differences import (
     Result,
+    Stepped,
     difference_of,
     kind_of_difference,
     result_of,
@@ -98,26 +99,29 @@ class TargetWatcher:
         """Return a short run that breaks one of the promises that a trial breaks."""
         return shrink(_play(trial, self._roles))
 
-    def _play_with_probes(self, trial: Trial) -> tuple[Run, dict[int, Event]]:
-        """Play a run, and return with it the events at which edited code may have run, by id."""
+    def _play_with_probes(self, trial: Trial) -> tuple[Run, dict[int, frozenset[str]]]:
+        """Play a run. Return it with the probes of each step in which edited code may have run."""
         taken, is_all_probed = self._edit.taken, self._edit.is_all_probed
-        noticed: dict[int, Event] = {}
+        by_event: dict[int, frozenset[str]] = {}
 
         def step(node: Node, event: Event) -> tuple[Any, Sends]:
             taken.clear()
             result = self._current.step(node, event)
             if taken or not is_all_probed:
-                noticed[id(event)] = event
+                by_event[id(event)] = frozenset(taken)
             return result
 
         try:
-            return _play(
-                trial, replace(self._roles, **dict.fromkeys(self._affected, step))
-            ), noticed
+            run = _play(trial, replace(self._roles, **dict.fromkeys(self._affected, step)))
         except ModelError as error:
             if not isinstance(error.__cause__, Exception):
                 raise  # an endless loop is not run again
             return _play(trial, self._roles), {}  # only the imported rules can be blamed by name
+        return run, {
+            index: by_event[id(each.step.event)]
+            for index, each in enumerate(run.player.played)
+            if each.step and id(each.step.event) in by_event
+        }
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run, and compare its steps. Raises ModelError if a role misbehaves."""
@@ -126,19 +130,21 @@ class TargetWatcher:
         start, seed, _ = trial.turns[-1] if trial.turns else (0, trial.seed, ())
         difference = self._difference_in_first_states(layout.settings)
         taken = set(self._edit.taken)
+        # The steps before the place were compared in the run that this one leaves.
         compared = {
             index: found
-            for index, each in enumerate(played)
-            if each.step
-            and id(each.step.event) in noticed
-            and (found := self._compare(each.step.before, each.step.event))
+            for index, probes in noticed.items()
+            if index >= start - 1 and (found := self._compare_played(played[index], probes))
         }
         taken.update(*(each.taken for each in compared.values()))
         difference = difference or _clearest_difference(played, compared)
         if run.broken:
             return Observation(True, taken, difference=difference)
         places: dict[Hashable, Place] = {}
-        for place in self._places(played, compared, start, Random(seed)):  # noqa: S311 - it has to repeat
+        dice = Random(seed)  # noqa: S311 - it has to repeat
+        is_rare = not any(each.differs for each in compared.values())
+        others = _other_events(played, noticed, start, OTHER_EVENTS * (3 if is_rare else 1), dice)
+        for place in self._places(played, compared, others, start, dice):
             places.setdefault((place.kind, place.context), place)
         actions = [
             each.action for each in played[: max((it.at for it in places.values()), default=0)]
@@ -160,6 +166,20 @@ class TargetWatcher:
         current = result_of(self._current.step, node, event)
         if not taken and self._edit.is_all_probed:
             return None
+        return self._beside_the_recorded(node, event, current)
+
+    def _compare_played(self, played: Played, probes: frozenset[str]) -> Compared | None:
+        """Compare a step that the edited role has taken, and in which it has passed some probes."""
+        step = played.step
+        assert step is not None
+        self._edit.taken.clear()
+        self._edit.taken.update(probes)
+        return self._beside_the_recorded(
+            step.before, step.event, Stepped(step.after, tuple(step.sends))
+        )
+
+    def _beside_the_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
+        taken = self._edit.taken
         recorded = result_of(self._recorded.step, node, event)
         differs = recorded != current
         return Compared(recorded, current, frozenset(taken), differs) if taken or differs else None
@@ -182,10 +202,14 @@ class TargetWatcher:
         return None
 
     def _places(
-        self, played: Sequence[Played], compared: dict[int, Compared], start: int, dice: Random
+        self,
+        played: Sequence[Played],
+        compared: dict[int, Compared],
+        others: dict[int, list[Played]],
+        start: int,
+        dice: Random,
     ) -> Iterator[Place]:
         """Yield the places of a run from step `start` on, and those that are one event away."""
-        others = _other_events(played, compared, start, dice)
         surroundings = _Surroundings()
         for index, each in enumerate(played):
             if each.step is None or each.node is None:
@@ -274,7 +298,7 @@ class _Surroundings:
 
 
 def _other_events(
-    played: Sequence[Played], compared: dict[int, Compared], start: int, dice: Random
+    played: Sequence[Played], edited: Collection[int], start: int, count: int, dice: Random
 ) -> dict[int, list[Played]]:
     """Draw steps in which edited code has run, each for another step that changes its node."""
     by_cause: dict[str, list[int]] = {}
@@ -282,7 +306,7 @@ def _other_events(
     for index, each in enumerate(played):
         if each.step is None:
             continue
-        if index in compared and isinstance(each.action, Deliver | Fire):
+        if index in edited and isinstance(each.action, Deliver | Fire):
             by_cause.setdefault(_cause_of(each.step.event), []).append(index)
         if index >= start and each.step.after is not each.before:
             changes.setdefault(each.node, []).append(index)
@@ -290,8 +314,7 @@ def _other_events(
     if not by_cause:
         return found
     sent_at = {envelope.id: index for index, each in enumerate(played) for envelope in each.sent}
-    is_rare = not any(each.differs for each in compared.values())
-    for steps in dice.choices([*by_cause.values()], k=OTHER_EVENTS * (3 if is_rare else 1)):
+    for steps in dice.choices([*by_cause.values()], k=count):
         first = dice.choice(steps)
         chosen = played[first]
         if isinstance(chosen.action, Deliver):
