@@ -59,7 +59,7 @@ class Redirection:
             value = left.pop()
             if id(value) not in seen:
                 seen.add(id(value))
-                left += _named_by(value)
+                left += named_by(value)
         return {name for name, each in self._originals.items() if id(each) in seen}
 
     def observed(self, function: Function) -> Function:
@@ -116,7 +116,7 @@ class Redirection:
         update_wrapper(copy, function)
         # It is known before it is filled in, because functions may call each other.
         self._copies.setdefault(id(function), copy)
-        for code in _codes_in(function.__code__):
+        for code in codes_in(function.__code__):
             for name in names.keys() & code.co_names:
                 names[name] = self.copy(function.__globals__[name])
         for cell, old in zip(cells, old_cells, strict=True):
@@ -128,7 +128,7 @@ class Redirection:
         return copy
 
 
-def _named_by(value: object) -> Iterator[object]:
+def named_by(value: object) -> Iterator[object]:
     """Yield the values that a function can use without being given them."""
     if isinstance(value, partial):
         yield from (value.func, *value.args, *value.keywords.values())
@@ -137,7 +137,7 @@ def _named_by(value: object) -> Iterator[object]:
     elif isinstance(value, FunctionType) and _may_call_rules(value.__globals__):
         yield from (each.cell_contents for each in value.__closure__ or () if _holds_code(each))
         yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
-        names = {name for code in _codes_in(value.__code__) for name in code.co_names}
+        names = {name for code in codes_in(value.__code__) for name in code.co_names}
         for found in map(value.__globals__.get, names):
             yield from map(vars(found).get, names) if isinstance(found, ModuleType) else [found]
 
@@ -155,7 +155,7 @@ def _can_be_copied(function: FunctionType) -> bool:
     """Whether a copy is of use, and does the same. It would assign to globals of its own."""
     return _may_call_rules(function.__globals__) and not any(
         instruction.opname == "STORE_GLOBAL"
-        for code in _codes_in(function.__code__)
+        for code in codes_in(function.__code__)
         for instruction in dis.get_instructions(code)
     )
 
@@ -166,8 +166,9 @@ def _holds_code(cell: CellType) -> bool:
     return False
 
 
-def _codes_in(code: CodeType) -> Iterator[CodeType]:
+def codes_in(code: CodeType) -> Iterator[CodeType]:
+    """Yield some code, and that of each function inside it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _codes_in(constant)
+            yield from codes_in(constant)
