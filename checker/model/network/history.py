@@ -17,16 +17,31 @@ from malachi_model.checker.support.formulas import (
     equal,
     negation,
 )
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Status
-from malachi_model.reference.target.values import Disk, RequestId, Settings, Span, Topic
+from malachi_model.reference.target.values import (
+    Address,
+    Disk,
+    Log,
+    Policy,
+    RequestId,
+    Settings,
+    Span,
+    Topic,
+)
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
 
 STATUSES = (Status.OPEN, Status.FENCED, Status.DAMAGED, Status.REMOVED)
 OPEN, FENCED, DAMAGED, REMOVED = range(len(STATUSES))
+_NO_LIMITS = RetentionPolicy(max_age_ms=None, max_bytes=None)
+"""Those of a topic whose policy is not defined."""
 
 
 class CopyHistory(NamedTuple):
-    """What a disk has of a segment. A lost disk keeps the values that it had last."""
+    """What a disk has of a segment.
+
+    A lost disk keeps the values that it had last. So does an expired copy that a store forgets.
+    """
 
     status: int
     """An index into `STATUSES`. A disk that has never had a copy has an empty, open one."""
@@ -136,8 +151,8 @@ class History(ABC):
 
     settings: Settings
 
-    def is_given(self, _value: object, _range_id: RangeId | None = None) -> bool:
-        """Whether a segment, a topic or a range's log is already known to have been listed so."""
+    def is_given(self, _value: object, _owner: RangeId | RequestId | None = None) -> bool:
+        """Whether a segment, a topic, a range's log or a batch's part is known to be true."""
         return False
 
     @abstractmethod
@@ -165,6 +180,21 @@ class History(ABC):
         """Whether these are the records that the client has sent with a request."""
 
     @abstractmethod
+    def some_parts(self, batch: RequestId) -> Iterable[RequestId]:
+        """Return the ids among which a part of a batch is looked for.
+
+        The id `client#n` stands for those records of a request whose keys the range n owns.
+        """
+
+    @abstractmethod
+    def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> Formula:
+        """Whether the records of one id are those that another has at some places."""
+
+    @abstractmethod
+    def is_coordinator(self, node: Address) -> Formula:
+        """Whether an address is that of a coordinator."""
+
+    @abstractmethod
     def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:
         """Return the range that a cursor of a consume points into: its own, or an ancestor."""
 
@@ -179,6 +209,11 @@ def end_of(span: Span) -> int:
     """Return the offset after a span's last record, without asking the code under test."""
     count: int | None = getattr(span.records, "size", None)  # the proof's records have any number
     return span.start + (len(span.records) if count is None else count)
+
+
+def first_seq_of(log: Log) -> int:
+    """Return the number of a log's first listed segment, without asking the code under test."""
+    return log.next_seq - len(log.segments) - log.omitted
 
 
 def same_broker(one: object, other: object) -> Formula:
@@ -213,12 +248,13 @@ def removal_requests(
     This reads only fields. `prove/target/requests.py` shows that they say what clients requested.
     """
     listed = view.metadata.topics.get(view.name)
-    policy = settings.default_policy
+    policy: Policy | None = settings.default_policy
     if listed is not None and listed.policy is not None:
-        policy = settings.policies.get(listed.policy, policy)
-    limits = policy.retention
-    sealed = [(it.id, it.seal) for it in view.logs[range_id].segments if it.seal is not None]
-    is_covered: Formula = True
+        policy = settings.policies.get(listed.policy)
+    limits = _NO_LIMITS if policy is None else policy.retention
+    log = view.logs[range_id]
+    sealed = [(it.id, it.seal) for it in log.segments if it.seal is not None]
+    is_covered = equal(log.omitted, 0)
     for place, (segment_id, seal) in enumerate(sealed):
         kept_bytes = sum(later.size for _, later in sealed[place:])
         is_over = range_id not in view.metadata.ranges or any_of(

@@ -13,15 +13,27 @@ from malachi_model.checker.model.network.history import (
     SegmentHistory,
     removal_requests,
 )
+from malachi_model.checker.model.network.revisions import FIRST
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Truth
+from malachi_model.reference.hashing import position_of
+from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.messages import Consume, Produce, Status
-from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import Disk, RequestId, Segment, Span
+from malachi_model.reference.target.store import Copy, Store
+from malachi_model.reference.target.values import (
+    PART_MARK,
+    Address,
+    Disk,
+    RequestId,
+    Segment,
+    Settings,
+    Span,
+    Topic,
+)
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence
 
 
 def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | None:
@@ -37,8 +49,8 @@ class RunHistory(History):
 
     def __init__(self, network: Network, truth: Truth) -> None:
         self.network, self.truth, self.settings = network, truth, truth.settings
-        self.stores: dict[Disk, Store] = {}
-        """The last state of each disk, also of a lost one."""
+        self.copies: dict[tuple[SegmentId, Disk], Copy] = {}
+        """The last state of each copy, also of a lost or forgotten one."""
         self.confirmed: dict[tuple[SegmentId, Disk], int] = {}
         self.opened: dict[SegmentId, Segment] = {}
         self.latest: dict[SegmentId, Segment] = {}
@@ -50,8 +62,8 @@ class RunHistory(History):
         before = played.before
         after = None if played.node is None else self.network.nodes[played.node]
         if isinstance(after, Store) and after is not before:
-            self.stores[after.disk] = after
             for segment_id, copy in after.copies.items():
+                self.copies[segment_id, after.disk] = copy
                 if copy.status is Status.OPEN:
                     self.confirmed[segment_id, after.disk] = copy.span.end
         elif isinstance(after, Vnode) and after is not before:
@@ -63,10 +75,19 @@ class RunHistory(History):
 
     def _note_requests(self, coordinator: Coordinator, now: int) -> None:
         for view in coordinator.views.values():
+            settings = self._settings_for(view)
             for range_id in view.logs:
-                for segment_id, is_due in removal_requests(self.settings, view, range_id, now):
+                for segment_id, is_due in removal_requests(settings, view, range_id, now):
                     if is_due and segment_id.seq >= self.covered.get(range_id, 0):
                         self.covered[range_id] = segment_id.seq + 1
+
+    def _settings_for(self, view: Topic) -> Settings:
+        """Return the settings. In revision 1, a policy that is not defined meant the default."""
+        settings, listed = self.settings, view.metadata.topics.get(view.name)
+        if self.network.layout.revision != FIRST or listed is None or listed.policy is None:
+            return settings
+        policy = settings.policies.get(listed.policy, settings.default_policy)
+        return replace(settings, policies=settings.policies.set(listed.policy, policy))
 
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how far the segments of a range have come."""
@@ -95,8 +116,42 @@ class RunHistory(History):
         return bool(records) and records == self._batch_of(request)
 
     def _batch_of(self, request: RequestId) -> tuple[Record, ...]:
-        call = self.truth.calls.get(request)
-        return call.operation.records if call and isinstance(call.operation, Produce) else ()
+        call, seqs = self.truth.calls.get(request), list[str]()
+        if call is None:
+            client, *seqs = request.client.split(PART_MARK)
+            call = self.truth.calls.get(RequestId(client, request.number))
+        if call is None or not isinstance(call.operation, Produce):
+            return ()
+        topic, records = call.operation.topic, call.operation.records
+        for seq in seqs:
+            block = (
+                self.truth.block(RangeId(topic, Sequence(int(seq)))) if seq.isdecimal() else None
+            )
+            if block is None:
+                return ()
+            owned = range(block.key_start, block.key_end)
+            records = tuple(
+                it for it in records if position_of(it.key, block.keyspace_size) in owned
+            )
+        return records
+
+    def some_parts(self, batch: RequestId) -> set[RequestId]:
+        """Return the ids under which records of a batch were written."""
+        return {
+            request
+            for span in self.truth.written.values()
+            for request in span.requests
+            if (request.client.partition(PART_MARK)[0], request.number) == batch
+        }
+
+    def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> bool:
+        """Whether the records of one id are those that another has at some places."""
+        whole = dict(enumerate(self._batch_of(batch)))
+        return self._batch_of(part) == tuple(map(whole.get, places))
+
+    def is_coordinator(self, node: Address) -> bool:
+        """Whether an address is that of a coordinator."""
+        return isinstance(self.network.nodes.get(node), Coordinator)
 
     def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:
         """Return the range that a cursor of a consume points into."""
@@ -121,15 +176,14 @@ class _RunSegment(SegmentHistory):
         self.written = self._span.end
 
     def copy(self, disk: Disk) -> CopyHistory:
-        store = self._history.stores.get(disk)
-        copy = None if store is None else store.copies.get(self.id)
+        copy = self._history.copies.get((self.id, disk))
         if copy is None:
             return CopyHistory(OPEN, self.start, self.start, 0)
         confirmed = self._history.confirmed.get((self.id, disk), self.start)
         return CopyHistory(STATUSES.index(copy.status), copy.span.end, confirmed, copy.move)
 
     def bytes_below(self, end: int) -> int:
-        return self._span.between(self.start, end).size
+        return sum(map(encoded_size, self._span.records[: max(0, end - self.start)]))
 
     def splits_no_batch(self, end: int) -> bool:
         requests, place = self._span.requests, end - self.start
