@@ -14,7 +14,6 @@ from malachi_model.checker.commands.core.check_report import edit_lines, failure
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.network.costs import MEASURES
-from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.scope_runs import format_state, model_of_run, run_of
