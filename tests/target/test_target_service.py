@@ -1,18 +1,22 @@
-"""When service is due, what it leaves free, and which faults of the protocol are known."""
+"""When service is due, and what it leaves free."""
 
 from dataclasses import replace
 
 import pytest
 
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
-from malachi_model.checker.model.network.known_faults import KNOWN_FAULTS, UNJUDGED_FAULTS
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, serve_after
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve, Service
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Tick
-from malachi_model.reference.target.messages import Produce, Replicate, Roll
-from malachi_model.spec.clauses import TARGET, page
+from malachi_model.reference.target.messages import (
+    CheckHealth,
+    Produce,
+    Replicate,
+    RetireBroker,
+    Roll,
+)
 from malachi_model.spec.commands import SplitRange
 from tests.support.target_edits import edited
 from tests.support.target_stage import ROOT, Stage, batch, kind
@@ -56,7 +60,7 @@ def test_a_second_loss_leaves_service_due_only_after_healing(fault, is_healed):
 
     run = serve_after(stage.network.layout, stage.script)
 
-    assert (run.was_due, run.broken, run.known) == (is_healed, set(), set())
+    assert (run.was_due, run.broken) == (is_healed, set())
 
 
 def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
@@ -97,7 +101,7 @@ def test_a_dead_broker_does_not_return():
 
 
 @pytest.mark.parametrize("story", ["restart", "all suspected", "replaced disks"])
-def test_a_head_that_opens_on_lost_disks_is_a_known_fault(story):
+def test_disks_that_were_lost_before_a_head_was_proposed_excuse_nothing(story):
     stage = head_on_replaced_disks() if story == "replaced disks" else two_dead_brokers()
     if story == "restart":
         stage.do(Restart("f1"))
@@ -107,18 +111,26 @@ def test_a_head_that_opens_on_lost_disks_is_a_known_fault(story):
 
     run = served(stage)
 
-    assert (run.was_due, run.broken, run.known) == (True, set(), {"dead-head"})
+    assert (run.was_due, run.broken) == (True, set())
 
 
-@pytest.mark.parametrize(
-    "edit",
-    [
-        ("placement", "broker not in suspects,", "True,"),
-        ("producing", "produce.topic, key, suspects)", "produce.topic, key, frozenset())"),
-    ],
-)
-def test_a_head_that_opens_on_dead_brokers_against_warnings_is_harm(edit):
-    with edited(*edit):
+@pytest.mark.parametrize("has_answered", [False, True])
+def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
+    stage = Stage()
+    stage.begin(batch("a"), hold=kind("Present" if has_answered else "Probe"))
+    stage.do(LoseDisk("b1"))
+    assert not stage.player.losses.allows("b2")
+    stage.do(LoseDisk("b2"))
+    stage.release()
+
+    run = served(stage)
+
+    assert run.player.losses.forfeited == ({stage.segment(0).id} if has_answered else set())
+    assert (run.was_due, run.broken) == (not has_answered, set())
+
+
+def test_a_placement_that_ignores_warnings_is_harm():
+    with edited("placement", "broker not in suspects,", "True,"):
         stage = two_dead_brokers()
         stage.begin(batch("a"))
 
@@ -126,41 +138,55 @@ def test_a_head_that_opens_on_dead_brokers_against_warnings_is_harm(edit):
 
 
 def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
-    with edited("store", "if listed == store.disk:", "if True:"):
+    with edited("vnode", "if vnode.disks.get(message.old.broker) != message.old:", "if True:"):
         assert served(head_on_replaced_disks()).broken == UNSERVED
 
 
-def test_a_move_to_a_spare_that_was_just_lost_is_a_known_fault():
-    stage = Stage(4)
-    stage.produce("a")
-    good, unlucky, slow = stage.brokers()
-    (spare,) = set(stage.network.layout.brokers) - {good, unlucky, slow}
-    stage.is_cut = kind(None, to=slow)
-    stage.produce("b")
-    stage.roll()
-    stage.coordinate(4, suspects=[good], hold=kind("MoveReplica"))
-    stage.do(LoseDisk(spare))
-    stage.do(LoseDisk(unlucky))
-    stage.release()
+def test_no_service_is_due_if_the_live_brokers_are_retired_and_the_dead_ones_are_not():
+    stage = two_dead_brokers()
+    for broker in sorted(set(stage.network.layout.brokers) - stage.network.dead)[:2]:
+        assert served(stage).was_due
+        stage.ask(RetireBroker(broker))
 
     run = served(stage)
 
-    assert (run.was_due, run.broken, run.known) == (True, set(), {"last-copy"})
+    assert (run.was_due, run.broken) == (False, set())
 
 
-@pytest.mark.parametrize(("records", "known"), [(10, set()), (50, {"quiet-half"})])
-def test_a_consume_that_times_out_in_a_long_parent_is_a_known_fault(records, known):
+def test_a_consume_has_to_get_through_a_long_parent_on_limited_links():
     stage = Stage()
-    stage.ask(Produce("t", batch("a").records * records))
+    stage.ask(Produce("t", batch("a").records * 50))
     stage.ask(SplitRange(ROOT))
 
-    run = served(stage, limits_links=True)
+    assert served(stage, limits_links=True).broken == set()
+    with edited("consuming", "page=page, ticks=0", "page=page"):
+        assert served(stage, limits_links=True).broken == {"repeated_consumes_make_progress"}
 
-    assert (run.broken, run.known) == (set(), known)
+
+@pytest.mark.parametrize(
+    ("produces", "broken"), [(0, set()), (1, {"each_copy_of_a_head_catches_up"})]
+)
+def test_a_head_may_keep_a_fenced_follower_only_while_that_lacks_no_record(produces, broken):
+    stage = Stage()
+    stage.produce("a")
+    stage.do(Restart(stage.brokers()[1]))
+    for _ in range(produces):
+        stage.produce("b")
+
+    assert served(stage, busy_rounds=0).broken == set()
+    with edited("coordinator", "report.status is not Status.OPEN:", "False:"):
+        assert served(stage, busy_rounds=0).broken == broken
 
 
-def test_the_chapter_names_each_known_fault():
-    assert all(f"(`{name}`)" in page(TARGET) for name in (*KNOWN_FAULTS, *UNJUDGED_FAULTS))
+def test_healing_may_wait_for_the_grace_period():
+    stage = Stage(4, grace=2 * BACKLOG_ROUNDS)
+    stage.produce("a")
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
+    assert next(run.player.truth.listed()).moves == 1
 
 
 @pytest.mark.parametrize(("asked", "broken"), [("1 + job.ticks", set()), ("1", UNSERVED)])
@@ -196,16 +222,19 @@ def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segmen
 
 @pytest.mark.slow
 def test_the_reference_answers_each_request_within_its_round(monkeypatch):
-    waited, wait = set(), Service._slow_round  # noqa: SLF001
+    waited, demand = set(), Service._demand_success  # noqa: SLF001
 
-    def noting(service):
-        waited.add(service.player)
-        wait(service)
+    def noting(service, request, *others, **named):
+        call = service.truth.calls[request]
+        waits_for_the_dead = call.operation == CheckHealth() and service.dead
+        if service.is_due and call.result is None and not waits_for_the_dead:
+            waited.add(service.player)
+        return demand(service, request, *others, **named)
 
-    monkeypatch.setattr(Service, "_slow_round", noting)
+    monkeypatch.setattr(Service, "_demand_success", noting)
     runs = {seed: play_seed(seed) for seed in range(100)}
 
-    assert [seed for seed, run in runs.items() if run.player in waited and not run.known] == []
+    assert [seed for seed, run in runs.items() if run.player in waited] == []
     assert sum(run.was_due for run in runs.values()) > 90
 
 

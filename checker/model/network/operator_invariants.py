@@ -4,6 +4,7 @@ Each function returns the harm in words, or None if its invariant holds. They ne
 faults, requests and moves, which a run has, and a state of a search has not.
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import is_refused
@@ -100,15 +101,21 @@ def an_answer_on_health_is_true(truth: Truth, checkup: Checkup) -> str | None:
             )
     if not call.result.is_healed:
         return None
-    told = f"{name} is told that healing has finished"
+    unhealed = next(_unhealed(truth, flaws, losses), None)
+    return None if unhealed is None else f"{name} is told that healing has finished, and {unhealed}"
+
+
+def _unhealed(truth: Truth, flaws: Flaws, losses: Losses) -> Iterator[str]:
     for segment in truth.listed():
         if (listed := flaws.gone.listed_in(segment)) is not None:
-            return f"{told}, and {listed}"
+            yield listed
         for disk in segment.replicas:
             was_flawed = (disk, segment.id) in flaws.copies and disk not in losses.disks
             if was_flawed and truth.needs_healing(disk, segment):
-                return f"{told}, and {disk.broker} has no whole copy of {segment_name(segment.id)}"
-    return None
+                yield f"{disk.broker} has no whole copy of {segment_name(segment.id)}"
+    for disk in sorted(flaws.gone.disks):
+        if truth.stores[disk.broker].disk == disk and disk.broker not in truth.retired:
+            yield f"{disk.broker} is dead and not retired"
 
 
 def _is_invented(truth: Truth, losses: Losses, obstacle: Obstacle) -> bool:
