@@ -122,7 +122,7 @@ def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noq
         case Replicate():
             return replicate(store, message)
         case Holds():
-            return count_follower(store, message)
+            return hear_follower(store, message)
         case Fence(segment):
             return fence(store, sender, segment)
         case SendTail():
@@ -257,22 +257,31 @@ def replicate(store: Store, message: Replicate) -> Stepped:
     return _with_copy(store, segment.id, copy), (Send(segment.primary.broker, holds),)
 
 
+def hear_follower(store: Store, message: Holds) -> Stepped:
+    """[TGT-6, TGT-52] As the primary, count a confirmation, and send the follower what is next."""
+    segment, follower = message.segment, message.disk
+    store, answers = count_follower(store, message)
+    lead = store.leads.get(segment.id)
+    if lead is None:
+        return store, answers
+    held = lead.held.get(follower, segment.start)
+    if follower in lead.sent and (held >= lead.sent[follower] or follower in lead.reminded):
+        # The records have arrived, or the answer to a reminder shows that they were lost.
+        lead = replace(lead, sent=lead.sent.delete(follower), reminded=lead.reminded - {follower})
+    lead, tails = feed_followers(segment, _copy_of(store, segment), lead)
+    return replace(store, leads=store.leads.set(segment.id, lead)), tails + answers
+
+
 def count_follower(store: Store, message: Holds) -> Stepped:
     """[TGT-8] As the primary, note what a follower has, and acknowledge what a majority now has."""
-    segment, follower = message.segment, message.disk
+    segment = message.segment
     lead = store.leads.get(segment.id)
     if lead is None:
         # The copy was fenced or lost while the confirmation was under way.
         return store, ()
     # Confirmations overtake each other. If an end fell, a read could miss an acknowledged record.
-    end = max(message.end, lead.held.get(follower, segment.start))
-    lead = replace(lead, held=lead.held.set(follower, end))
-    if follower in lead.sent and (end >= lead.sent[follower] or follower in lead.reminded):
-        # The records have arrived, or the answer to a reminder shows that they were lost.
-        lead = replace(lead, sent=lead.sent.delete(follower), reminded=lead.reminded - {follower})
-    lead, tails = feed_followers(segment, _copy_of(store, segment), lead)
-    store, answers = _answer_waiters(store, segment, lead)
-    return store, tails + answers
+    end = max(message.end, lead.held.get(message.disk, segment.start))
+    return _answer_waiters(store, segment, replace(lead, held=lead.held.set(message.disk, end)))
 
 
 def _answer_waiters(store: Store, segment: Segment, lead: Lead) -> Stepped:
