@@ -349,6 +349,11 @@ def _wanted_move(
 
     A disk is gone if its broker is retired, has another disk, or is suspected and no longer spared.
     """
+    known = [disk.broker for disk in coordinator.membership.first_disks(coordinator.settings)]
+    if any(disk.broker not in known for disk in segment.replicas):
+        # The view has overtaken the news of a broker. Without its attributes, a move could put two
+        # copies into one domain.
+        return None
     inventories, retired = coordinator.inventories, coordinator.membership.retired
     spared = coordinator.spared.get(topic.name, frozenset())
     reported = [inventory.disk for inventory in inventories.values()]
