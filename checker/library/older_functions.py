@@ -36,7 +36,7 @@ NEW_DUTIES: Mapping[str, str] = {
     "frontend.take": "TGT-61",
     "frontend.tick": "TGT-19, TGT-64",
     "store.read": "TGT-62",
-    "store.step": "TGT-17, TGT-52, TGT-62",
+    "store.step": "TGT-52, TGT-62",
     "vnode.join": "TGT-59",
     "vnode.list_topics": "TGT-59, TGT-60",
     "vnode.serve": "TGT-26, TGT-54",
@@ -118,20 +118,22 @@ def _new_kind_in(values: tuple[object, ...]) -> type | None:
             content = content.operation
         if type(content) in ADDED_CLASSES:
             return type(content)
-        if isinstance(content, m.Inventory) and content.request is not None:
-            return m.Inventory
+        if isinstance(content, m.ListCopies | m.Inventory) and content.request is not None:
+            return type(content)  # of a check of health
         if isinstance(content, m.Commit) and any(isinstance(each, Topic) for each in values):
             return m.Commit  # it needed no view
     return None
 
 
 def _does_nothing(result: object, state: object) -> bool:
-    """Whether a step leaves its state alone and is silent, or answers a client with None."""
+    """Whether a step changes and sends nothing, or gives an answer that nobody can use."""
     match result:
         case (after, []):
             return bool(after == state)
         case (_, [(_, m.Response(_, answer))]):
             return not isinstance(answer, m.Result)
+        case (_, [(_, m.Inventory(request=None))]):
+            return True
         case _:
             return False
 

@@ -39,7 +39,7 @@ def test_the_example_of_the_manual_is_as_expected(played, command):
     code, said = played("", "", "--story", command=command)
 
     assert code == Exit.OK
-    assert "5. f1 -> b1: Append p1.1 to t/r0/s0\n     b1 changes its copies" in said
+    assert "7. f1 -> b1: Append p1.1 to t/r0/s0\n     b1 changes its copies" in said
 
 
 def test_the_example_and_its_report_fit_their_schemas(played):
@@ -68,13 +68,14 @@ def test_a_case_in_which_nothing_succeeds_or_is_expected_is_undecided():
 
 
 LAST = 'type = "Deliver"\nid = "b1 -> f1: Stored #1"'
+PRODUCE = '"Produce", topic = "t", records = [{key = "k", value = "a"}]'
 
 
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("Append #1", "Append #2", "step 5: f1 -> b1: Append #2 is not in flight (in flight: f1"),
-        ("Append #1", "Append", 'step 5: step.id is "f1 -> b1: Append", not an id such as'),
+        ("Append #1", "Append #2", "step 7: f1 -> b1: Append #2 is not in flight (in flight: f1"),
+        ("Append #1", "Append", 'step 7: step.id is "f1 -> b1: Append", not an id such as'),
         ('"Produce"', '"Produse"', "did you mean Produce?"),  # codespell:ignore
         ("replicas = 1", "replicas = 2", "target.settings: replicas is 2, and must be from 1"),
         ("replicas = 1", "replica = 1", "did you mean replicas?"),
@@ -83,9 +84,14 @@ LAST = 'type = "Deliver"\nid = "b1 -> f1: Stored #1"'
         ('{name = "t"}', '{name = "t", bits = 99}', "invalid_keyspace_bits"),
         ('client = "p1"', 'client = "b1"', "b1 is a node"),
         ('frontend = "f1"', 'frontend = "b1"', "there is no frontend 'b1'"),
-        (LAST, 'type = "Fire"\nnode = "x"', "step 6: there is no node 'x'"),
+        (LAST, 'type = "Fire"\nnode = "x"', "step 8: there is no node 'x'"),
         (LAST, 'type = "LoseDisk"\nbroker = "f1"', "there is no broker 'f1'"),
         (LAST, 'type = "Serve"\nseed = 0\nnames = []', "names must have a topic"),
+        (PRODUCE, '"AddBroker", disk = {broker = "b2", id = 0}', "in target.newcomers"),
+        (PRODUCE, '"AddBroker", disk = {broker = "f1", id = 0}', "no store is called 'f1'"),
+        ("[target]", '[target]\nnewcomers = [{broker = "b1", id = 1}]', "name of another node"),
+        ("[target]", '[target]\nnewcomers = [{broker = "b2", id = -1}]', "must not be negative"),
+        ("replicas = 1", "replicas = 1\ngrace = 1_000_001", "grace must be at most 1,000,000"),
         ("[target]", '[plane]\nmode = "raft"\n[target]', "neither a [plane] nor a [world]"),
     ],
 )

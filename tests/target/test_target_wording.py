@@ -13,9 +13,10 @@ from malachi_model.checker.model.network.random_runs import play_seed
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.report.sequence_diagrams import sequence_mermaid, sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
+from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.messages import Describe, Message, Produce, Response
 from malachi_model.reference.target.values import Disk, Settings
-from malachi_model.spec.vocabulary import Record
+from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, Record, SegmentId
 
 LAYOUT = Layout(Settings((Disk("b1", 0),), replicas=1), topics=(OldTopic("t"),))
 
@@ -36,9 +37,11 @@ def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
         "1. p1 asks f1, as p1.1: produce 1 record to t, key a",
         "2. p1 -> f1: Request p1.1, produce 1 record to t, key a",
         "3. f1 -> v1: OpenSegment in t for p1.1",
-        "4. v1 -> f1: View of t for p1.1, t/r0/s0 on b1, open",
-        "5. f1 -> b1: Append p1.1 to t/r0/s0",
-        "6. b1 -> f1: Stored p1.1 at offset 0 of t/r0/s0",
+        "4. v1 -> b1: Probe b1 for proposal 0",
+        "5. b1 -> v1: Present b1 for proposal 0",
+        "6. v1 -> f1: View of t for p1.1, t/r0/s0 on b1, open",
+        "7. f1 -> b1: Append p1.1 to t/r0/s0",
+        "8. b1 -> f1: Stored p1.1 at offset 0 of t/r0/s0",
         "It sends f1 -> p1: Response p1.1, stored at offset 0 of t/r0",
         "This breaks a_law: it is lost.",
     ]
@@ -49,6 +52,32 @@ def test_a_missing_key_and_an_empty_one_read_differently(key, ending):
     first, *_ = asked(Produce("t", (Record(key, b"1"),))).played
 
     assert wording.step_text(first).endswith(f"produce 1 record to t{ending}")
+
+
+ROOT, CHILD = RangeId("t", 0), RangeId("t", 1)
+
+
+@pytest.mark.parametrize(
+    ("result", "text"),
+    [
+        (
+            m.Parts((m.Part((0, 2), Placement(CHILD, 4, 5)), m.Part((1,), m.Unavailable()))),
+            "records 0 2 stored at offsets 4 to 5 of t/r1; record 1 unavailable",
+        ),
+        (m.LastPage((), Cursor(0, 3)), "the end of the range, cursor 0.3"),
+        (
+            m.LastPage((), Cursor(0, 3), (), (m.Successor(CHILD, Cursor(1, 0), (ROOT,)),)),
+            "the end of the range, which goes on in t/r1, cursor 0.3",
+        ),
+        (m.Health(()), "healed"),
+        (
+            m.Health((m.Obstacle(m.Reason.LOST, "b2", SegmentId(ROOT, 0)),)),
+            "not healed: t/r0/s0 lists a lost disk of b2",
+        ),
+    ],
+)
+def test_a_result_says_what_its_client_has_to_know(result, text):
+    assert wording.result_text(result) == text
 
 
 @pytest.mark.slow

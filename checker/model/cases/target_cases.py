@@ -29,7 +29,7 @@ from malachi_model.checker.model.revision1.defects import defect_roles_in
 from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import controlplane
-from malachi_model.reference.target.messages import Parts, Produce, Result
+from malachi_model.reference.target.messages import AddBroker, Parts, Produce, Result
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Page, Placement
@@ -190,6 +190,8 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
         ):
             following = player.next_request(request.client).number
             return f"{request_name(request)} is too low: this client's next number is {following}"
+        case actions.Ask(operation=AddBroker(disk)) if disk.broker not in network.layout.brokers:
+            return f"no store is called {disk.broker!r}: list its disk in target.newcomers"
         case _ if network.is_possible(step):
             return None
         case actions.Deliver() | actions.Drop() if network.layout.revision == FIRST and any(

@@ -1,0 +1,163 @@
+"""Rules and roles that were written in Python for revision 1 of the target."""
+
+import ast
+import tarfile
+from importlib import import_module
+
+import pytest
+
+from malachi_model import Cluster, FunctionError, RequestError, Roles, check
+from malachi_model.checker.library.older_functions import NEW_DUTIES
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target import store
+from malachi_model.spec.vocabulary import Cursor
+from tests.support.releases import DATA
+
+ROLES = ("store", "vnode", "frontend", "coordinator")
+OLD_KINDS = (m.Append, m.Replicate, m.Holds, m.Read, m.CheckDisk, m.ListCopies)
+
+
+def today(module):
+    return import_module(f"malachi_model.reference.target.{module}")
+
+
+def copied(rule, *, with_all_below=False):
+    """Return a released function as its user has it: beside its private helpers."""
+    module, name = rule.split(".")
+    with tarfile.open(DATA / "0434f99f" / "roles.tgz") as archive:
+        tree = ast.parse(archive.extractfile(f"{module}.py").read())
+    imported = [each for each in tree.body if isinstance(each, ast.ClassDef)]
+    if not with_all_below:
+        functions = [each for each in tree.body if isinstance(each, ast.FunctionDef)]
+        imported += [it for it in functions if it.name != name and not it.name.startswith("_")]
+    names = {each.name: getattr(today(module), each.name) for each in imported}
+    tree.body = [each for each in tree.body if each not in imported]
+    names["__name__"] = "mine"
+    exec(compile(tree, "mine.py", "exec"), names)  # noqa: S102 - our own release
+    return names[name]
+
+
+def cluster_with(**roles):
+    cluster = Cluster(4, roles=Roles(**roles), check_invariants=True)
+    root = cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    return cluster, root
+
+
+def scope_of(folder, first, request):
+    path = folder / "mine.toml"
+    path.write_text(f"[mine.network]\nfirst = {first!r}\nrequests = [{request!r}]\n", "utf-8")
+    return path
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_a_released_role_serves_and_heals_among_the_latest(role):
+    cluster, root = cluster_with(**{role: copied(f"{role}.step", with_all_below=True)})
+    cluster.lose_disk(cluster.segments("t")[0].primary.broker)
+    cluster.produce("t", b"b")
+    cluster.commit("g", root, cluster.read(root).cursor)
+    cluster.settle()
+
+    assert [each.value for each in cluster.consume("t")] == [b"a", b"b"]
+    assert cluster.health().is_healed
+
+
+def test_a_released_frontend_passes_on_the_refusal_of_a_cursor():
+    cluster, root = cluster_with(frontend=copied("frontend.step", with_all_below=True))
+
+    with pytest.raises(RequestError, match="beyond the end"):
+        cluster.read(root, Cursor(0, 9))
+
+
+def refuses_the_unknown(node, event):
+    assert not hasattr(event, "message") or isinstance(event.message, OLD_KINDS)
+    return store.step(node, event)
+
+
+def ignores_the_unknown(node, event):
+    match getattr(event, "message", None):
+        case m.Append():
+            return store.append(node, event.sender, event.message)
+        case m.Replicate():
+            return store.replicate(node, event.message)
+        case m.Holds():
+            return store.count_follower(node, event.message)
+    return node, ()
+
+
+@pytest.mark.parametrize("step", [refuses_the_unknown, ignores_the_unknown])
+def test_the_reference_answers_what_an_older_store_cannot_know(step):
+    cluster, _ = cluster_with(store=step)
+
+    assert len(cluster.segments("t")) == 1
+
+
+def drops_all_but_some(node, event):
+    is_kept = isinstance(getattr(event, "message", None), OLD_KINDS)
+    return store.step(node, event) if is_kept else (node, ())
+
+
+def dropping(kind):
+    def step(node, event):
+        is_dropped = isinstance(getattr(event, "message", None), kind)
+        return (node, ()) if is_dropped else ignores_the_unknown(node, event)
+
+    return step
+
+
+@pytest.mark.parametrize("step", [drops_all_but_some, dropping(m.Probe)])
+def test_a_store_that_means_to_drop_a_probe_gets_no_help(step):
+    with pytest.raises(RequestError, match="unavailable"):
+        cluster_with(store=step)
+
+
+class FailsOnAProbe:
+    """A store of revision 2 with a bug."""
+
+    def __call__(self, node, event):
+        """Take a step."""
+        assert not isinstance(event.message, m.Probe), "my bug"
+        return store.step(node, event)
+
+
+@pytest.mark.slow
+def test_the_bug_of_a_function_that_knows_revision_2_is_not_hidden(tmp_path):
+    scope = scope_of(tmp_path, [], "p1 asks f1 to produce a")
+
+    with pytest.raises(FunctionError, match="my bug"):
+        check(scope, roles=Roles(store=FailsOnAProbe()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("rule", "kind"), [("store.step", "Probe"), ("vnode.step", "Present")])
+def test_a_search_says_where_the_reference_has_answered(rule, kind, tmp_path):
+    result = check(scope_of(tmp_path, [], "p1 asks f1 to produce a"), rules={rule: copied(rule)})
+
+    assert result.verdict == "holds"
+    assert f"your {rule} does not handle {kind}" in str(result)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", ["store.append", "store.count_follower", "frontend.hear_reply"])
+def test_a_rule_holds_with_its_released_body(rule, tmp_path):
+    scope = scope_of(tmp_path, ["p0 asks f1 to produce a"], "p1 asks f1 to produce a")
+
+    result = check(scope, rules={rule: copied(rule)})
+
+    assert result.verdict == "holds", str(result)
+    assert "revision" not in str(result)
+
+
+@pytest.mark.slow
+def test_a_released_body_that_breaks_a_new_promise_is_told_what_it_lacks(tmp_path):
+    scope = scope_of(tmp_path, ["o1 asks f1 to split t/r0"], "r1 asks f1 to consume t/r0")
+
+    result = check(scope, rules={"consuming.proceed": copied("consuming.proceed")})
+
+    assert result.invariant == "a_last_page_ends_a_retired_range"
+    assert "revision 2 asks more of consuming.proceed" in str(result).splitlines()[-1]
+
+
+def test_each_rule_with_new_duties_exists():
+    for module, name in (rule.split(".") for rule in NEW_DUTIES):
+        assert callable(getattr(today(module), name))
