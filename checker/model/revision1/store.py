@@ -29,6 +29,7 @@ from malachi_model.reference.target.store import (
     _extended,
     _with_copy,
     committed_end,
+    count_follower,
 )
 from malachi_model.reference.target.values import Address, Segment, Span
 from malachi_model.spec.values import replace
@@ -89,16 +90,6 @@ def _unconfirmed_tails(segment: Segment, copy: Copy, lead: Lead) -> Sends:
             tail = copy.span.between(held, copy.span.end)
             sends.append(Send(follower.broker, Replicate(segment, tail)))
     return tuple(sends)
-
-
-def count_follower(store: Store, message: Holds) -> Stepped:
-    """Note what a follower has, and send it nothing."""
-    segment = message.segment
-    lead = store.leads.get(segment.id)
-    if lead is None:
-        return store, ()
-    end = max(message.end, lead.held.get(message.disk, segment.start))
-    return _answer_waiters(store, segment, replace(lead, held=lead.held.set(message.disk, end)))
 
 
 def remove(store: Store, message: Remove) -> Stepped:
