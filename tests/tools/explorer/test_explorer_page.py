@@ -159,7 +159,8 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     for asked in (
         {"link": "D02", "at": 1, "search": 60, "beside": "specified"},
         {"link": "lesson-5", "save": True},
-        {"link": "open=target-lesson-3&at=33", "go_on": True},
+        {"link": "open=target-lesson-3&at=39", "go_on": True},
+        {"link": "open=T05&steps=next,next,next"},
         {"link": "gap-before-empty"},
         {"link": "short-set", "at": 9},
         {"link": str(link_to(str(INCIDENT))), "at": 99},
@@ -168,7 +169,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
         there = page.evaluate("(asked) => engine.ask(asked)", json.dumps(asked))
         assert json.loads(there)["screen"] == json.loads(answer(json.dumps(asked)))["screen"]
 
-    page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=25")
+    page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=31")
     page.click(".flight.due")
     page.click("#menu .ahead")
     assert "The defect: A blank store" in text(page, "#reasons")
