@@ -2,24 +2,26 @@
 
 from functools import partial
 
+from malachi_model.checker.conform.roles.default_runs import default_names, plays_named
 from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.serving import RoleServer
-from malachi_model.checker.conform.roles.trials import default_plays
 from malachi_model.checker.model.network.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")
-PLAYS = default_plays()
-FRONTEND_PLAYS = default_plays(role="frontend")
-"""All of `PLAYS`, and those that only a frontend has."""
 
 
 def programs_of(role, folder, step=None, server=RoleServer):
     """Return the nodes of a role that has this step function, or else the reference's."""
-    roles = Roles() if step is None else Roles(**{role: step})
-    return Programs(role, partial(server, role, roles), folder)
+    roles = None if step is None else Roles(**{role: step})
+    return Programs({role: partial(server, role, roles)}, folder)
 
 
-def first_failure(programs, names=PLAYS):
-    """Return the failure of the first of these runs that fails, or None."""
-    plays = default_plays(role=programs.role)
-    return next(filter(None, (plays[name](programs).failure for name in names)), None)
+def play(programs, name):
+    """Play one run, and return its trial."""
+    return plays_named(programs.roles, [name])[name](programs)
+
+
+def first_failure(programs, names=None):
+    """Return the failure of the first of these runs, or of the default ones, or None."""
+    plays = plays_named(programs.roles, names or default_names(programs.roles))
+    return next(filter(None, (each(programs).failure for each in plays.values())), None)

@@ -1,6 +1,8 @@
 """What `conform run`, `serve` and `init` do with `--role`."""
 
+import shlex
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -16,11 +18,17 @@ from malachi_model.checker.conform.pipes_and_sockets import StartError, start_ov
 from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
-from malachi_model.checker.conform.roles import trials
-from malachi_model.checker.conform.roles.programs import Process, ProgramError, Programs
+from malachi_model.checker.conform.roles import default_runs, trials
+from malachi_model.checker.conform.roles.envelopes import RECEIVED
+from malachi_model.checker.conform.roles.programs import (
+    Process,
+    ProgramError,
+    Programs,
+    RevisionError,
+)
 from malachi_model.checker.conform.roles.saved_steps import check_message_ids
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
-from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play
+from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play, Trial
 from malachi_model.checker.conform.selection import name_matches
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import (
@@ -30,10 +38,11 @@ from malachi_model.checker.model.cases.case_files import (
     load_case,
 )
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
-from malachi_model.checker.model.cases.target_cases import case_of_run, script_of
+from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network.actions import Elapse
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.revisions import FIRST, LATEST
+from malachi_model.checker.model.revision1.defects import defect_roles_in
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below
@@ -44,19 +53,26 @@ PAGE_LINES = 200
 """The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
 LOG_LINES = 10
 """How many lines of each node's standard error a report shows."""
+OLD_REVISION = (
+    "note: this is revision 1 of the protocol. Even a correct program can leave a head that nobody "
+    "can close, sweep a last copy, fail to read half of a split, and pass records in silence. "
+    'See "From revision 1" in spec/target.md.'
+)
 
 
 @dataclass(frozen=True, slots=True)
 class RoleOptions:
     """The options of `conform run` that apply to a role."""
 
-    role: str
+    role: str | None
     argv: tuple[str, ...]
+    programs: tuple[str, ...]
+    """Each as `ROLE=COMMAND`."""
     reference: bool
     only: tuple[str, ...]
     files: tuple[Path, ...]
     walks: int | None
-    seed: int
+    seed: int | None
     no_shrink: bool
     save: Path | None
     junit_path: Path | None
@@ -65,25 +81,53 @@ class RoleOptions:
     start_ms: int
     turn_ms: int
 
-    def starter(self) -> Callable[[], Process]:
-        """Return the function that starts one process of the program."""
-        if self.reference == bool(self.argv):
+    def starters(self) -> dict[str, Callable[[], Process]]:
+        """Return the function that starts one process, for each role that is tested."""
+        if self.role is None and (self.reference or self.argv):
+            said = "--program takes its command in one word, as in --program 'store=node store.js'"
+            raise CommandError(f"a PROGRAM or --reference needs --role; {said}")
+        if self.role is not None and self.reference == bool(self.argv):
             raise CommandError("with --role, give either a PROGRAM after --, or --reference")
-        if self.reference:
-            return partial(RoleServer, self.role)
+        commands: dict[str, Sequence[str]] = {} if self.role is None else {self.role: self.argv}
+        for role, argv in map(read_program, self.programs):
+            if role in commands:
+                raise CommandError(f"two programs are given for the {role}: leave one out")
+            commands[role] = argv
         limits = replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms)
-        return partial(start_over_pipes, self.argv, limits)
+        return {
+            role: partial(start_over_pipes, argv, limits) if argv else partial(RoleServer, role)
+            for role, argv in commands.items()
+        }
 
     def command(self, *selection: str) -> str:
-        """Return the command that tests the same program in some runs."""
-        program = ["--reference"] if self.reference else ["--", *self.argv]
-        words = ["malachi-model", "conform", "run", "--role", self.role, *selection]
+        """Return the command that tests the same programs in some runs."""
+        words, program = ["malachi-model", "conform", "run"], []
+        if self.role is not None:
+            words += ["--role", self.role]
+            program = ["--reference"] if self.reference else ["--", *self.argv]
+        for each in self.programs:
+            words += ["--program", each]
+        words += selection
         # Whether a program hangs depends on these limits.
         if self.start_ms != Limits().start_ms:
             words += ["--start-ms", str(self.start_ms)]
         if self.turn_ms != Limits().turn_ms:
             words += ["--turn-ms", str(self.turn_ms)]
         return shell_command([*words, *program])
+
+
+def read_program(given: str) -> tuple[str, list[str]]:
+    """Return the role and the words of the command in a `--program`."""
+    role, _, command = given.partition("=")
+    try:
+        argv = shlex.split(command)
+    except ValueError as error:
+        raise CommandError(f"--program {given}: {str(error).lower()}") from None
+    if not argv:
+        raise CommandError(f"--program {given}: write ROLE=COMMAND, as in 'store=node store.js'")
+    if role not in RECEIVED:
+        raise unknown_name("role", role, list(RECEIVED), "malachi-model conform run --help")
+    return role, argv
 
 
 @dataclass(slots=True)
@@ -94,8 +138,10 @@ class Results:
     failed: tuple[str, Failure] | None = None
     error: CommandError | None = None
     """Set if the run has failed because the program hung, died or wrote nonsense."""
-    steps: int = 0
-    """How many steps the program's nodes took in the runs that passed."""
+    steps: Counter[str] = field(default_factory=Counter)
+    """How many steps each role's nodes took in the runs that passed."""
+    left_out: int = 0
+    """How many runs revision 1 cannot pass, if the programs are of that revision."""
     remarks: list[str] = field(default_factory=list)
     """For each run that passed but did not go as it is written, the reason."""
     undecided: dict[str, str] = field(default_factory=dict)
@@ -103,31 +149,40 @@ class Results:
 
 
 def run_role(asked: RoleOptions) -> int:
-    """Test a program in one role, and return the exit code."""
-    start, plays = asked.starter(), selected_plays(asked)
+    """Test programs in their roles, and return the exit code."""
+    starts = asked.starters()
+    roles = tuple(starts)
+    plays = selected_plays(asked, roles)
     with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
-        programs = Programs(asked.role, start, Path(root))
+        programs = Programs(starts, Path(root))
         try:
             results = play_all(asked, programs, plays)
             programs.finish()
         except StartError as error:
-            raise CommandError(f"{error}; no {asked.role} was judged") from None
+            raise CommandError(f"{error}; no {' or '.join(roles)} was judged") from None
         finally:
             programs.close()
+    if results.left_out:
+        results.remarks.append(
+            f"left out: {counted(results.left_out, 'run')} that revision 1 itself cannot pass"
+        )
+    if programs.revision == FIRST:
+        results.remarks.append(OLD_REVISION)
     report: list[str] = []
     for line in report_lines(asked, results):
         say(printable(line))
         report.append(line)
-    if results.failed is None and not results.steps and not results.undecided:
-        said = f"no step of the selected runs reaches a {asked.role}: select others"
+    idle = [role for role in roles if not results.steps[role]]
+    if results.failed is None and idle and not results.undecided:
+        said = f"no step of the selected runs reaches a {idle[0]}: select others"
         raise CommandError(said, Exit.UNDETERMINED)
-    verdict = verdict_line(asked.role, results, len(plays))
+    verdict = verdict_line(roles, results, len(plays))
     say(verdict)
     write_transcript(
         asked, programs.lines if results.failed is None else results.failed[1].transcript
     )
     if asked.junit_path is not None:
-        write_file(asked.junit_path, junit_report(asked.role, results))
+        write_file(asked.junit_path, junit_report("+".join(roles), results))
     if asked.markdown_path is not None:
         write_file(asked.markdown_path, markdown_report(verdict, report))
     if results.error is not None:
@@ -137,17 +192,31 @@ def run_role(asked: RoleOptions) -> int:
     return Exit.UNDETERMINED if results.undecided else Exit.OK
 
 
-def selected_plays(asked: RoleOptions) -> dict[str, Play]:
+def selected_plays(asked: RoleOptions, roles: Sequence[str]) -> dict[str, Play]:
     """Return the runs that the options select, by their names."""
     if asked.files:
-        plays = {str(path): saved_play(path) for each in asked.files for path in cases_in(each)}
+        paths = [path for each in asked.files for path in cases_in(each)]
+        plays: dict[str, Play] = {
+            str(path): partial(play_case, asked, read_script(path)) for path in paths
+        }
     else:
-        count = trials.RANDOM_RUNS if asked.walks is None else asked.walks
-        plays = trials.default_plays(asked.seed, count, asked.role)
+        plays = default_runs.plays_named(roles, available_names(asked, roles))
     for pattern in asked.only:
         if not any(name_matches(name, (pattern,)) for name in plays):
             raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
     return {name: play for name, play in plays.items() if name_matches(name, asked.only)}
+
+
+def available_names(asked: RoleOptions, roles: Sequence[str]) -> list[str]:
+    """Return the built-in runs among which `--only` selects."""
+    races = default_runs.races_for(roles)
+    if asked.walks is not None or asked.seed is not None:
+        count = default_runs.RANDOM_RUNS if asked.walks is None else asked.walks
+        return [*races, *default_runs.seeded_names(roles, asked.seed or 0, count)]
+    names = default_runs.default_names(roles)
+    if not asked.only:
+        return names
+    return [*races, *names, *filter(default_runs.SEEDED.fullmatch, asked.only)]
 
 
 def cases_in(path: Path) -> list[Path]:
@@ -164,7 +233,7 @@ def cases_in(path: Path) -> list[Path]:
     return below.files
 
 
-def saved_play(path: Path) -> Play:
+def read_script(path: Path) -> Script:
     """Read a case of the target protocol."""
     try:
         case = load_case(path)
@@ -176,7 +245,25 @@ def saved_play(path: Path) -> Play:
         raise CommandError(str(error)) from None
     except MalformedError as error:
         raise CommandError(f"{path}: {error}") from None
-    return partial(trials.play_saved, script.layout, script.steps)
+    return script
+
+
+def play_case(asked: RoleOptions, script: Script, programs: Programs) -> Trial:
+    """Play a case. The reference alone plays it in the revision that the case has."""
+    if asked.reference and not asked.programs:
+        programs.revision = script.layout.revision
+    return trials.play_saved(script.layout, script.steps, programs)
+
+
+def play_fairly(play: Play, programs: Programs) -> Trial:
+    """Play a built-in run. Of revision 1 it asks no more than that revision's reference gives."""
+    trial = play(programs)
+    if programs.revision == FIRST and (trial.failure or trial.remark):
+        with programs.only():
+            reference = play(programs)
+        trial.is_left_out |= reference.failure is not None
+        trial.remark = "" if reference.remark else trial.remark
+    return trial
 
 
 def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
@@ -187,14 +274,20 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
             if show is not None:
                 show(f"{len(results.passed)}/{len(plays)} {name}")
             try:
-                trial = play(programs)
+                trial = play(programs) if asked.files else play_fairly(play, programs)
+            except RevisionError as error:
+                raise CommandError(f"{name}: {error}" if asked.files else str(error)) from None
             except StepError as error:
                 raise CommandError(f"{name}: {error}") from None
             except AbortedRunError as error:
                 # It is not shrunk, since each hang would cost a timeout.
                 results.failed, results.error = (name, error.failure), program_error(error, name)
                 break
-            if (failure := trial.failure) is not None:
+            if trial.is_left_out:
+                results.left_out += 1
+                continue
+            if trial.failure is not None:
+                failure = trials.blame(trial.failure, play, programs)
                 results.failed = (
                     name,
                     failure if asked.no_shrink else trials.shrink(failure, programs),
@@ -237,20 +330,28 @@ def log_lines(failure: Failure) -> Iterator[str]:
         yield from (f"  {line}" for line in last_lines(log)[-LOG_LINES:])
 
 
-def verdict_line(role: str, results: Results, selected: int) -> str:
+def verdict_line(roles: Sequence[str], results: Results, selected: int) -> str:
     """Return the last line of the report."""
     if results.failed is not None:
-        return f"the {role} fails, after {len(results.passed)} of {selected} runs had passed"
+        roles = results.failed[1].roles
+    who, is_one = " and ".join(f"the {role}" for role in roles), len(roles) == 1
+    if results.failed is not None:
+        fails = "fails" if is_one else "fail together, and none alone"
+        return f"{who} {fails}, after {len(results.passed)} of {selected} runs had passed"
     if results.undecided:
-        return f"the {role} is undecided in {len(results.undecided)} of {counted(selected, 'run')}"
-    count = counted(len(results.passed), "run")
-    return f"the {role} passes {count}, in which it took {counted(results.steps, 'step')}"
+        share = f"{len(results.undecided)} of {counted(selected, 'run')}"
+        return f"{who} {'is' if is_one else 'are'} undecided in {share}"
+    runs, steps = counted(len(results.passed), "run"), counted(results.steps.total(), "step")
+    if is_one:
+        return f"{who} passes {runs}, in which it took {steps}"
+    return f"{who} pass {runs}, in which they took {steps}"
 
 
 def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
     """Return the command that plays a failing run again, and save the run if that is asked."""
     if asked.save is not None:
-        stem = f"{asked.role}-{Path(name).stem.removeprefix(f'{asked.role}-')}"
+        prefix = "".join(f"{role}-" for role in failure.roles)
+        stem = prefix + Path(name).stem.removeprefix(prefix)
         # A case needs a step, and a program can fail while the cluster is formed.
         run = replace(failure.run, script=failure.run.script or (Elapse(1),))
         case = case_of_run(run, Heading(stem, printable(failure.title)))
@@ -261,8 +362,6 @@ def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
         selection = ["--scenarios", str(path)]
     elif asked.files:
         selection = ["--scenarios", name]
-    elif name.startswith(("random-", "slow-")):
-        selection = ["--seed", name.partition("-")[2], "--walks", "1", "--only", name]
     else:
         selection = ["--only", name]
     return asked.command(*selection)
@@ -304,17 +403,19 @@ def role_options(given: Mapping[str, Any]) -> RoleOptions:
     return RoleOptions(**{name: given[name] for name in RoleOptions.__dataclass_fields__})
 
 
-def serve_as(role: str, wrong: str | None) -> None:
+def serve_as(role: str, wrong: str | None, revision: int | None) -> None:
     """Run the reference of a role on standard input and output, perhaps with a defect."""
-    roles = Roles()
+    roles, revision = None, revision or LATEST
     if wrong is not None:
         defect = target_defect_named(wrong)
         if defect is None or defect.role != role:
             names = [each.name for each in TARGET_DEFECTS if each.role == role]
             listing = "malachi-model defects --protocol target"
             raise unknown_name(f"defect of the {role}", wrong, names, listing)
-        roles = defect.roles
+        roles = defect_roles_in(revision, defect)
+        if roles is None:
+            raise CommandError(f"revision {revision} has no defect {wrong}: leave --revision out")
     try:
-        serve_role(RoleServer(role, roles), sys.stdin.buffer, sys.stdout.buffer)
+        serve_role(RoleServer(role, roles, revision), sys.stdin.buffer, sys.stdout.buffer)
     except MalformedError as error:
         raise CommandError(f"standard input, {error}") from None

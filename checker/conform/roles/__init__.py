@@ -1,6 +1,7 @@
-"""Tests a program in the place of one role of the target protocol.
+"""Tests programs in the place of roles of the target protocol.
 
-`runs` plays the network of `model/network`, and `programs` passes the events of that role's nodes
-to the program. `shadows` judges the answers of a store or a vnode, and `evidence` those of a
-frontend or a coordinator. `docs/reference/roles.md` has the protocol.
+`trials` plays the runs of `default_runs` on the network of `model/network`. `cast` passes the
+events of a role's nodes to `programs`, and their answers to a monitor: `shadows` for a store,
+`vnode_shadow`, `jobs` for a frontend, and `duties` for a coordinator. The last two build on
+`evidence`. `docs/reference/roles.md` has the protocol.
 """

@@ -8,8 +8,9 @@ from malachi_model.checker.model.calls import json_schemas as schemas
 from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.model.network.codecs import TAG, WIRE, Codecs, alternatives
+from malachi_model.checker.model.network.codecs import TAG, WIRE, WIRE_OF, Codecs, alternatives
 from malachi_model.checker.model.network.nodes import Event
+from malachi_model.checker.model.network.revisions import FIRST, LATEST, REVISIONS, why_unknown
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
 from malachi_model.reference.target.values import Address, Settings
@@ -19,6 +20,8 @@ from malachi_model.spec.vocabulary import TopicName
 HARNESS = "harness"
 """The sender of every event that is no message, and the receiver of every answer."""
 DONE = "Done"
+REVISION = "revision"
+"""The field of an `Init` and of its answer. A line without it is of revision 1."""
 RECEIVED: Mapping[str, Any] = {
     "store": m.ToStore,
     "vnode": m.ToVnode,
@@ -49,25 +52,37 @@ class Init:
     """What a vnode has when the cluster is formed."""
 
 
-def event_line(name: Address, event: Event | Init, msg_id: int) -> Line:
+def event_line(name: Address, event: Event | Init, msg_id: int, revision: int = LATEST) -> Line:
     """Return the line that tells a node of an event."""
     if isinstance(event, Delivery):
-        source, body = event.sender, {**body_of(event.message), "now": _integer(event.now)}
+        source = event.sender
+        body = {**body_of(event.message, revision), "now": _integer(event.now)}
     else:
-        source, body = HARNESS, {TAG: type(event).__name__, **body_of(event)}
+        source, body = HARNESS, {TAG: type(event).__name__, **body_of(event, revision)}
+    if isinstance(event, Init) and revision != FIRST:
+        body[REVISION] = revision
     return {"src": source, "dest": name, "body": {**body, "msg_id": msg_id}}
 
 
-def body_of(value: object) -> Line:
+def body_of(value: object, revision: int = LATEST) -> Line:
     """Return a message or an event as a JSON object."""
-    return terms.fields(WIRE.of(type(value)).encode(value), "body")
+    return terms.fields(WIRE_OF[revision].of(type(value)).encode(value), "body")
+
+
+def revision_in(line: Line) -> int:
+    """Return the revision that an `Init` or its answer names. Raises MalformedError."""
+    named = terms.fields(terms.field(line, "body", "the line"), "body").get(REVISION, FIRST)
+    if (reason := why_unknown(named)) is not None:
+        raise MalformedError(reason)
+    assert isinstance(named, int)
+    return named
 
 
 def _integer(number: int) -> Term:
     return WIRE.of(int).encode(number)
 
 
-def read_event(line: Line) -> tuple[Address, Event | Init, Term]:
+def read_event(line: Line, revision: int = LATEST) -> tuple[Address, Event | Init, Term]:
     """Return the node, the event and the `msg_id` of a line. Raises MalformedError."""
     source, name = (terms.text(terms.field(line, it, "the line"), it) for it in ("src", "dest"))
     body = dict(terms.fields(terms.field(line, "body", "the line"), "body"))
@@ -75,22 +90,33 @@ def read_event(line: Line) -> tuple[Address, Event | Init, Term]:
     del body["msg_id"]
     if body.get(TAG) == Init.__name__:
         del body[TAG]
+        body.pop(REVISION, None)
         return name, WIRE.of(Init).decode(body, "body"), msg_id
     if source == HARNESS:
         return name, WIRE.of(Event).decode(body, "body"), msg_id
     now = WIRE.of(int).decode(terms.field(body, "now", "body"), "body.now")
     del body["now"]
-    return name, Delivery(source, WIRE.of(m.Message).decode(body, "body"), now), msg_id
+    return name, Delivery(source, WIRE_OF[revision].of(m.Message).decode(body, "body"), now), msg_id
 
 
-def answer_line(name: Address, sends: m.Sends, in_reply_to: Term) -> Line:
+def answer_line(name: Address, sends: m.Sends, in_reply_to: Term, revision: int = LATEST) -> Line:
     """Return the line that ends a node's step, with the messages that it sends."""
-    sent: list[Term] = [{"src": name, "dest": to, "body": body_of(it)} for to, it in sends]
+    sent: list[Term] = [
+        {"src": name, "dest": to, "body": body_of(it, revision)} for to, it in sends
+    ]
     body: Line = {TAG: DONE, "in_reply_to": in_reply_to, "sends": sent}
     return {"src": name, "dest": HARNESS, "body": body}
 
 
-def read_answer(line: Line, name: Address, msg_id: int) -> m.Sends:
+def init_answer(name: Address, in_reply_to: Term, revision: int) -> Line:
+    """Return the answer of a program of some revision to an `Init`."""
+    line = answer_line(name, (), in_reply_to)
+    if revision != FIRST:
+        terms.fields(line["body"], "body")[REVISION] = revision
+    return line
+
+
+def read_answer(line: Line, name: Address, msg_id: int, revision: int = LATEST) -> m.Sends:
     """Return the messages in a node's answer to the event `msg_id`. Raises MalformedError."""
     _demand(line, "src", name, "the answer")
     _demand(line, "dest", HARNESS, "the answer")
@@ -100,16 +126,16 @@ def read_answer(line: Line, name: Address, msg_id: int) -> m.Sends:
     sends = terms.field(body, "sends", "body")
     if not isinstance(sends, list):
         raise terms.wrong_value("body.sends", "a list", sends)
-    return tuple(_read_send(each, name, f"sends[{at}]") for at, each in enumerate(sends))
+    return tuple(_read_send(each, name, f"sends[{at}]", revision) for at, each in enumerate(sends))
 
 
-def _read_send(term: Term, name: Address, path: str) -> m.Send:
+def _read_send(term: Term, name: Address, path: str, revision: int) -> m.Send:
     envelope = terms.fields(term, path)
     _demand(envelope, "src", name, path)
     to = terms.text(terms.field(envelope, "dest", path), f"{path}.dest")
     body = terms.fields(terms.field(envelope, "body", path), f"{path}.body")
     bare = {key: value for key, value in body.items() if key not in NUMBERING}
-    return m.Send(to, WIRE.of(m.Message).decode(bare, f"{path}.body"))
+    return m.Send(to, WIRE_OF[revision].of(m.Message).decode(bare, f"{path}.body"))
 
 
 def _demand(given: Line, key: str, wanted: str | int, path: str) -> None:
@@ -141,15 +167,19 @@ def role_schema() -> Schema:
 
     messages = alternatives(m.Message)
     sends = {"type": "array", "items": schemas.ref("Sent")}
+    revision: Schema = {"enum": list(REVISIONS), "default": FIRST}
     lines = {
         "Input": envelope(
-            *(body(kind, {"msg_id": integer}) for kind in (Init, *LOCAL_EVENTS)),
+            body(Init, {"msg_id": integer}, revision=revision),
+            *(body(kind, {"msg_id": integer}) for kind in LOCAL_EVENTS),
             *(body(kind, {"msg_id": integer, "now": integer}) for kind in messages),
         ),
         "Sent": envelope(*(body(it, {}, **dict.fromkeys(NUMBERING, integer)) for it in messages)),
         "Output": envelope(
             schemas.record(
-                {TAG: {"const": DONE}, "in_reply_to": integer, "sends": sends}, msg_id=integer
+                {TAG: {"const": DONE}, "in_reply_to": integer, "sends": sends},
+                msg_id=integer,
+                revision=revision,
             )
         ),
     }

@@ -4,17 +4,26 @@ The promises judge what these roles achieve, on the reference's stores and vnode
 find a message that is unsafe even if it happens to do no harm in this run. They demand no message.
 """
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Collection, Iterator
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
-from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.revisions import FIRST
 from malachi_model.checker.model.network.wording import envelope_text
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.frontend import Frontend
-from malachi_model.reference.target.values import Address, RequestId, Segment, Settings, Topic
+from malachi_model.reference.target.values import (
+    PART_MARK,
+    Address,
+    RequestId,
+    Segment,
+    Settings,
+    Topic,
+)
 
 if TYPE_CHECKING:
     from malachi_model.spec.vocabulary import SegmentId
@@ -23,7 +32,10 @@ CLOSING = m.Fence | m.SendTail | m.RecordSeal
 FROM_FRONTEND = (
     CLOSING | m.Append | m.Read | m.Locate | m.Fetch | m.OpenSegment | m.Operate | m.Forward
 )
+SURVEY = m.Audit | m.ListCopies
+"""What a frontend sends for a check of health."""
 FROM_COORDINATOR = CLOSING | m.ListCopies | m.Remove | m.MoveReplica | m.Expire | m.ListTopics
+VIEWLESS = m.GetCommitted | m.AddVnode | m.BrokerChange | m.CheckHealth
 TABLE = "the table of messages"
 
 
@@ -34,14 +46,25 @@ class Flaw(NamedTuple):
     reason: str
 
 
+def whole_request(request: RequestId) -> RequestId:
+    """Return the request of a client, given its id or that of a part of its batch."""
+    if PART_MARK not in request.client:
+        return request
+    return RequestId(request.client.partition(PART_MARK)[0], request.number)
+
+
 class Evidence:
     """Keeps all that one node has ever been told. A restart takes nothing away from that."""
 
-    def __init__(self, name: Address, exchange: Exchange) -> None:
-        self.name = name
-        self.exchange = exchange
+    def __init__(self, program: ProgramNode) -> None:
+        self.name = program.name
+        self.exchange = program.exchange
+        self.brokers = program.brokers
+        self.is_first_revision = program.revision == FIRST
+        self.reference = roles_in(program.revision)
         self.operations: dict[RequestId, m.Operation] = {}
-        self.topics: set[Topic] = set()
+        self.topics: dict[Topic, None] = {}
+        """All views, in the order of their first arrival."""
         self.versions: set[tuple[RequestId | None, int]] = set()
         self.segments: dict[SegmentId, set[Segment]] = {}
         self.fenced: set[m.Fenced] = set()
@@ -58,15 +81,19 @@ class Evidence:
         passed = []
         for send in self.exchange(event):
             if send not in self.sent:
-                for clauses, reason in self._flaws(node, send):
-                    harm = f"at {event_text(event)}, {self.name} sends a message that {reason}"
-                    details = [f"forbidden: {envelope_text(self.name, *send)}"]
-                    raise ClauseError(clauses, harm, details)
+                for flaw in self._flaws(node, send):
+                    self.forbid(event, send, flaw)
             elif isinstance(send.message, m.Response):
                 continue  # An answer is judged when it first leaves.
             self._note_sent(send)
             passed.append(send)
         return node, tuple(passed)
+
+    def forbid(self, event: Event, send: m.Send, flaw: Flaw, *details: str) -> NoReturn:
+        """Raise the ClauseError for a message that may not be sent."""
+        harm = f"at {event_text(event)}, {self.name} sends a message that {flaw.reason}"
+        shown = f"forbidden: {envelope_text(self.name, *send)}"
+        raise ClauseError(flaw.clauses, harm, [shown, *details])
 
     def _note(self, message: m.Message) -> None:
         match message:
@@ -74,7 +101,9 @@ class Evidence:
                 self.operations[request] = operation
             case m.View(request, topic):
                 self.versions.add((request, topic.version))
-                self.topics.add(topic)
+                if topic in self.topics:
+                    return
+                self.topics[topic] = None
                 for log in topic.logs.values():
                     for segment in log.segments:
                         self.segments.setdefault(segment.id, set()).add(segment)
@@ -97,12 +126,13 @@ class Evidence:
     def _flaws(self, node: Node, send: m.Send) -> Iterator[Flaw]:
         """Yield the flaws of a message. Each check relies on those before it."""
         message, is_frontend = send.message, isinstance(node, Frontend)
-        if not isinstance(message, FROM_FRONTEND | m.Response if is_frontend else FROM_COORDINATOR):
+        kinds = FROM_FRONTEND | SURVEY | m.Response if is_frontend else FROM_COORDINATOR
+        if not isinstance(message, kinds):
             yield Flaw(TABLE, "its role never sends")
-        if send.to not in _receivers(node.settings, message):
+        if send.to not in _receivers(node.settings, self.brokers, message):
             yield Flaw(TABLE, f"is not for {send.to}")
         request = getattr(message, "request", None)
-        if request is not None and request not in self.operations:
+        if request is not None and self._operation_of(request) is None:
             yield Flaw("TGT-37", "names a request that it has not got")
         segment = getattr(message, "segment", None)
         if segment is not None and segment not in self.segments.get(segment.id, ()):
@@ -112,6 +142,11 @@ class Evidence:
             yield Flaw("TGT-36", "adds a vnode that has no token")
         yield from self._flaws_in_closing(node.settings, message)
         yield from self._flaws_in_a_job(send) if is_frontend else self._flaws_in_upkeep(send)
+
+    def _operation_of(self, request: RequestId) -> m.Operation | None:
+        """Return the operation of a request, or the whole batch of a part."""
+        whole = self.operations.get(whole_request(request))
+        return self.operations.get(request, whole if isinstance(whole, m.Produce) else None)
 
     def _flaws_in_closing(self, settings: Settings, message: m.Message) -> Iterator[Flaw]:
         match message:
@@ -124,18 +159,18 @@ class Evidence:
                 if 2 * len(disks) <= settings.replicas:
                     yield Flaw("TGT-18", "has an end and a size that no majority has reported")
             case m.SendTail(segment, start, to):
-                if start < segment.start or all(it.broker != to for it in settings.first_disks):
+                if start < segment.start or to not in self.brokers:
                     yield Flaw("TGT-19, TGT-49", "begins below its segment, or names no broker")
             case _:
                 return
 
-    def _flaws_in_a_job(self, send: m.Send) -> Iterator[Flaw]:  # noqa: C901 - one case for each message
+    def _flaws_in_a_job(self, send: m.Send) -> Iterator[Flaw]:  # noqa: C901, PLR0912 - one case for each message
         match send.message:
             case m.Response(request) if request in self.answered:
                 yield Flaw("TGT-35", "is a second, different answer to one request")
             case m.Append(request, segment, records):
-                asked = self.operations[request]
-                if not isinstance(asked, m.Produce) or asked.records != records:
+                asked = self._operation_of(request)
+                if not isinstance(asked, m.Produce) or not set(records) <= set(asked.records):
                     yield Flaw("TGT-38", "has other records than its request")
                 if segment.seal is not None or send.to != segment.primary.broker:
                     yield Flaw("TGT-38", "does not go to the primary of a head")
@@ -147,12 +182,21 @@ class Evidence:
             case m.Read(_, segment, start, most) if start < segment.start or most < 1:
                 yield Flaw("TGT-36, TGT-41", "begins below its segment, or asks for no record")
             case m.Operate(request, command, version):
-                if command != self.operations[request] or (request, version) not in self.versions:
+                if (
+                    command != self._operation_of(request)
+                    or (request, version) not in self.versions
+                ):
                     yield Flaw(
                         "TGT-43", "has not its request's command, or the version of its view"
                     )
-            case m.Forward(request, operation) if operation != self.operations[request]:
+            case m.Forward(request, operation) if operation != self._operation_of(request):
                 yield Flaw("TGT-37", "has another operation than its request")
+            case m.Audit(asker) | m.ListCopies(asker):
+                if asker is None or self._operation_of(asker) != m.CheckHealth():
+                    yield Flaw("TGT-64", "is for no check of health")
+            case m.Fetch(request) | m.OpenSegment(request):
+                if isinstance(self._operation_of(request), VIEWLESS):
+                    yield Flaw("TGT-37", "asks for a view that its request does not need")
             case _:
                 return
 
@@ -191,9 +235,11 @@ class Evidence:
         )
 
 
-def _receivers(settings: Settings, message: m.Message) -> list[Address]:
+def _receivers(
+    settings: Settings, brokers: Collection[Address], message: m.Message
+) -> list[Address]:
     if isinstance(message, m.Response):
         return [message.request.client]
     if isinstance(message, m.ToStore):
-        return [disk.broker for disk in settings.first_disks]
+        return list(brokers)
     return list(settings.tokens)

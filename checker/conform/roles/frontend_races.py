@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from malachi_model.checker.conform.roles.races import races_in
 from malachi_model.checker.model.defects.target.arrangements import (
     ADD_VNODE,
     BIND,
@@ -405,9 +406,5 @@ def requests_that_time_out(stage: Stage) -> None:
     stage.release()
 
 
-FRONTEND_RACES: Mapping[str, Arrangement] = {
-    name.replace("_", "-"): each
-    for name, each in globals().items()
-    if isinstance(each, Arrangement)
-}
+FRONTEND_RACES: Mapping[str, Arrangement] = races_in(globals())
 """By name."""

@@ -1,4 +1,4 @@
-"""The arranged races that test the hash of keys and names, at a vnode and at a frontend.
+"""The arranged races that test the hash of keys and names, at each role but the store.
 
 A message shows only which range or vnode a hash has chosen. So each key and name here belongs to
 a narrow one, which a wrong hash is unlikely to hit.
@@ -17,10 +17,10 @@ from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, StageE
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.vnodes import RING_BITS
-from malachi_model.spec.commands import SplitRange
+from malachi_model.spec.commands import CreateTopic, DeleteTopic, SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Created
-from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
+from malachi_model.spec.vocabulary import RangeId, Record, TopicName, VnodeId
 
 NARROW_BITS = 4
 """A narrow range or vnode has one of 2^4 equal parts of the positions."""
@@ -96,7 +96,7 @@ LAST_TOKEN = position_of(ANCHOR, 1 << RING_BITS)
 FIRST_TOKEN = LAST_TOKEN - (1 << (RING_BITS - NARROW_BITS))
 
 
-def names_of_each_length(stage: Stage) -> None:
+def names_of_each_length(role: str, stage: Stage) -> None:
     """A narrow vnode joins, whose token is the hash of t, and is asked for names that it owns."""
 
     def is_owned(name: bytes) -> bool:
@@ -104,14 +104,24 @@ def names_of_each_length(stage: Stage) -> None:
 
     stage.ask(ADD_VNODE)
     for name in (ANCHOR, *(_first(partial(_ascii, length), is_owned) for length in LENGTHS)):
-        stage.ask(m.Describe(TopicName(name.decode())))
+        topic = TopicName(name.decode())
+        if role == "coordinator":
+            # It routes only orders, so it gets a segment to expire.
+            stage.ask(CreateTopic(topic, 1))
+            stage.ask(m.Produce(topic, (Record(None, b"a"),)))
+            stage.ask(DeleteTopic(topic))
+        else:
+            stage.ask(m.Describe(topic))
 
 
 def hash_races(role: str) -> Mapping[str, Arrangement]:
-    """Return the races for a vnode or a frontend, by name."""
+    """Return the races for a role that needs the hash, by name."""
     plain = small_layout()
     tokens = Map({VnodeId("v1"): FIRST_TOKEN, VnodeId("v2"): LAST_TOKEN})
     narrow_vnode = replace(plain, settings=replace(plain.settings, tokens=tokens))
+    of_names = {"hash-of-names": Arrangement(narrow_vnode, partial(names_of_each_length, role))}
+    if role == "coordinator":
+        return of_names
     return {
         "hash-of-keys": Arrangement(
             small_layout(bits=NARROW_BITS), partial(keys_of_each_kind, role)
@@ -119,5 +129,5 @@ def hash_races(role: str) -> Mapping[str, Arrangement]:
         "hash-in-the-largest-keyspace": Arrangement(
             small_layout(bits=32), partial(keys_in_the_largest_keyspace, role)
         ),
-        "hash-of-names": Arrangement(narrow_vnode, names_of_each_length),
+        **of_names,
     }

@@ -3,22 +3,25 @@
 A frontend has more choices than a store, and not each shows at once. So a request has a list of
 possible jobs. An event takes each of them one step on, in every way that the free choices allow,
 and those stay that explain what the program sends. The program fails when none is left.
+
+A divided batch has a job for each part. These are followed together, as one request.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from itertools import product
+from typing import NamedTuple
 
-from malachi_model.checker.conform.roles.evidence import Evidence
-from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
+from malachi_model.checker.conform.roles.evidence import Evidence, Flaw, whole_request
+from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import cause_of, comparison
 from malachi_model.checker.model.network.nodes import Event, Node
 from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
-from malachi_model.checker.model.network.wording import envelope_text
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job, close
@@ -32,21 +35,39 @@ from malachi_model.reference.target.values import (
     Settings,
     Topic,
 )
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker
 
-DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Response
+DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Forward | m.ListCopies | m.Response
 """The messages that a job may send for the first time only when they are due."""
+LATER_CLAUSES: dict[type, str] = {
+    m.Produce: "TGT-61",
+    m.Consume: "TGT-62, TGT-63",
+    m.Commit: "TGT-62",
+    m.CheckHealth: "TGT-64",
+}
+"""What revision 2 has added for each operation."""
 TRIES_EACH = 2
 """A job that has sent one message at so many ticks for each possible receiver has tried all."""
 
 
-class Outcome(NamedTuple):
-    """One way in which a job may take a step."""
+class Jobs(NamedTuple):
+    """What a frontend may keep of one request: its job, or the jobs and results of its parts."""
 
-    job: Job | None
-    """None if it has ended."""
+    running: Map[RequestId, Job] = Map()
+    parts: Map[RequestId, tuple[m.Part, ...]] = Map()
+
+    def having(self, job: Job) -> "Jobs":
+        """Return these jobs with another state of one."""
+        return Jobs(self.running.set(job.request, job), self.parts)
+
+
+class Outcome(NamedTuple):
+    """One way in which a request may take a step."""
+
+    jobs: Jobs
     due: m.Sends
     suspects: frozenset[Broker] = frozenset()
     """After a tick, the brokers that new heads have to avoid."""
@@ -57,20 +78,25 @@ class Progress:
     """What the events and the program's messages show of a request that is not yet answered."""
 
     operation: m.Operation
-    jobs: list[Job] = field(default_factory=list)
-    """The states that its job may have."""
-    views: list[Topic] = field(default_factory=list)
+    possible: list[Jobs] = field(default_factory=lambda: [Jobs()])
+    """The states that it may have."""
+    views: list[m.View] = field(default_factory=list)
     under_way: set[m.Send] = field(default_factory=set)
     """What it has sent since the last tick, and need not repeat before the next."""
     tried_at: dict[m.Message, set[int]] = field(default_factory=dict)
     """The ticks at which it has sent a message that is due to any of several stores."""
 
+    @property
+    def jobs(self) -> list[Job]:
+        """Each state that any of its jobs may have."""
+        return [job for jobs in self.possible for job in jobs.running.values()]
+
 
 class JobShadows(Evidence):
     """Demands of each job what its clause demands, beside the evidence for each message."""
 
-    def __init__(self, name: Address, exchange: Exchange) -> None:
-        super().__init__(name, exchange)
+    def __init__(self, program: ProgramNode) -> None:
+        super().__init__(program)
         self.taken: dict[Address, int] = {}
         self.requests: dict[RequestId, Progress] = {}
         self.messages: set[m.Message] = set()
@@ -86,22 +112,27 @@ class JobShadows(Evidence):
         """The brokers that it has to suspect."""
         self.doubted_at: dict[Broker, int] = {}
         """The last tick at which it had a reason to suspect a broker."""
+        self.closings: list[Closing] = []
+        """At a `Fenced`, what any job may have heard of that head before."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
-        """Return the node as it is, and what the program sends. Raises ClauseError."""
+        """Return a node with possible jobs, and what the program sends. Raises ClauseError."""
+        assert isinstance(node, Frontend)
         _, sends = super().step(node, event)
         new = [each for each in sends if _normal(each.message) not in self.messages]
         addressed = self._addressed_by(event)
         for send in new:
             self._check_aside(event, send, addressed)
-        for request, progress in self.requests.items():
-            progress.under_way.update(it for it in sends if _request_of(it) == request)
+        for send in sends:
+            if (asker := _request_of(send)) is not None and asker in self.requests:
+                self.requests[asker].under_way.add(send)
         suspects = self.suspects
         for request in addressed:
             suspects |= self._follow(node.settings, request, event, sends, new)
         self.suspects = suspects
         self.messages.update(_normal(each.message) for each in new)
-        return node, sends
+        jobs = Map(job for it in self.requests.values() for job in it.possible[0].running.items())
+        return replace(node, jobs=jobs), sends
 
     def _addressed_by(self, event: Event) -> list[RequestId]:
         """Note what an event tells the node as a whole, and return the requests that it is for."""
@@ -119,7 +150,11 @@ class JobShadows(Evidence):
                 for progress in self.requests.values():
                     progress.under_way.clear()
                 return list(self.requests)
-            case m.Fenced():
+            case m.Fenced(head):
+                closings = (job.closing for it in self.requests.values() for job in it.jobs)
+                self.closings = [
+                    it for it in dict.fromkeys(closings) if it and it.segment.id == head
+                ]
                 return list(self.requests)
             case m.Request(request, operation):
                 if request.number <= self.taken.get(request.client, request.number - 1):
@@ -134,17 +169,19 @@ class JobShadows(Evidence):
     def _addressed_by_reply(self, reply: frontend.Reply) -> list[RequestId]:
         if isinstance(reply, m.Moved):
             self.heard_of |= reply.ring
-        if reply.request is None or reply.request not in self.requests:
+        if reply.request is None or (request := whole_request(reply.request)) not in self.requests:
             return []
-        progress = self.requests[reply.request]
-        if isinstance(reply, m.Moved):
+        progress = self.requests[request]
+        if isinstance(reply, m.Moved) and all(
+            reply.request in it.running for it in progress.possible
+        ):
             self.joined |= reply.ring
-        if isinstance(reply, m.View) and reply.topic not in progress.views:
-            progress.views.append(reply.topic)
+        if isinstance(reply, m.View) and reply not in progress.views:
+            progress.views.append(reply)
         if isinstance(reply, m.View | m.Moved | m.Decided):
-            answered = {it for it in progress.under_way if isinstance(it.message, m.Routed)}
-            progress.under_way -= answered
-        return [reply.request]
+            questions = [it for it in progress.under_way if isinstance(it.message, m.Routed)]
+            progress.under_way -= {it for it in questions if _job_of(it.message) == reply.request}
+        return [request]
 
     def _check_aside(self, event: Event, send: m.Send, addressed: list[RequestId]) -> None:
         """Judge what no job's step explains in a new message."""
@@ -159,8 +196,7 @@ class JobShadows(Evidence):
             clause, flaw = "TGT-45", "suspects a broker without a recent reason"
         else:
             return
-        harm = f"at {event_text(event)}, {self.name} sends a message that {flaw}"
-        raise ClauseError(clause, harm, [f"forbidden: {envelope_text(self.name, *send)}"])
+        self.forbid(event, send, Flaw(clause, flaw))
 
     def _may_doubt(self, broker: Broker) -> bool:
         return broker in self.doubted_at and self.ticks - self.doubted_at[broker] <= RECOVERY_ROUNDS
@@ -187,16 +223,19 @@ class JobShadows(Evidence):
             details = comparison(self.name, sends, missing, _undue(own, outcomes[0]), sends)
             details += self._hashes(settings, progress.operation, missing, sends)
             harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
-            raise ClauseError(_clauses(cause_of(event), progress.operation), harm, details)
-        progress.jobs = []
+            clauses = _clauses(cause_of(event), progress.operation)
+            if not self.is_first_revision and type(progress.operation) in LATER_CLAUSES:
+                clauses += f", {LATER_CLAUSES[type(progress.operation)]}"
+            raise ClauseError(clauses, harm, details)
+        progress.possible = []
         for each in kept:
-            if each.job is not None and each.job not in progress.jobs:
-                progress.jobs.append(each.job)
+            if each.jobs.running and each.jobs not in progress.possible:
+                progress.possible.append(each.jobs)
             for send in each.due:
                 if isinstance(send.message, m.ToStore) and send in sends:
                     progress.under_way.add(send)
                     progress.tried_at.setdefault(_normal(send.message), set()).add(self.ticks)
-        if not progress.jobs:
+        if not progress.possible:
             del self.requests[request]
         return frozenset.intersection(*(each.suspects for each in kept))
 
@@ -207,37 +246,89 @@ class JobShadows(Evidence):
         event: Event,
         sends: m.Sends,
     ) -> Iterator[Outcome]:
-        """Yield the steps that a request's job may take. The rules name the first."""
+        """Yield the steps that a request may take. The rules name the first."""
         progress, cause = self.requests[request], cause_of(event)
         node = Frontend(settings, joined=self.joined, suspects=self.suspects)
-        fenced = {it.segment.id for _, it in sends if isinstance(it, m.Fence)}
         reaches_a_store = any(isinstance(it, m.Fence | m.Append) for _, it in sends)
-        jobs: list[Job | None] = [*progress.jobs] or [None]  # A new request has no job yet.
-        for job in jobs:
-            outcome = _take_step(node, request, job, event)
-            yield outcome
-            if reaches_a_store:
-                yield from self._with_kept_views(node, outcome, fenced)
-            if job is not None and isinstance(cause, m.View):
-                yield from _with_view(node, job, cause.topic, fenced)
+        has_parts = any(_job_of(it.message) != _request_of(it) for it in sends)
+        for jobs in progress.possible:
+            outcomes = self._steps(node, jobs, event, sends)
+            yield from outcomes
+            if reaches_a_store or has_parts:
+                yield from self._with_kept_views(node, request, outcomes[0], sends)
+            if isinstance(cause, m.View):
                 # A view that another has overtaken may be ignored, or replaced by that one.
                 for view in progress.views:
-                    if _is_newer(view, cause.topic):
-                        yield Outcome(job, ())
-                        yield from _with_view(node, job, view, fenced)
-            if job is not None and isinstance(cause, m.Served):
-                for head in fenced:
-                    yield _take_step(node, request, replace(job, given_up=head), event)
+                    if view.request == cause.request and _is_newer(view.topic, cause.topic):
+                        yield Outcome(jobs, ())
+                        yield from self._steps(node, jobs, Delivery("", view, 0), sends)
+            if isinstance(cause, m.Fenced) and not self.is_first_revision:
+                yield from self._with_shared_closings(node, jobs, event)
+
+    def _take_step(self, node: Frontend, jobs: Jobs, event: Event) -> Outcome:
+        """Take the step that the rules name, at a frontend that has no other request."""
+        before = replace(node, jobs=jobs.running, parts=jobs.parts)
+        after, due = self.reference.frontend(before, event)
+        if isinstance(event, Tick):
+            # The order of jobs is free, so one need not know whom another gives up at this tick.
+            due = tuple(
+                m.Send(
+                    to,
+                    replace(it, suspects=event.suspects) if isinstance(it, m.OpenSegment) else it,
+                )
+                for to, it in due
+            )
+        return Outcome(Jobs(after.jobs, after.parts), due, after.suspects)
+
+    def _steps(self, node: Frontend, jobs: Jobs, event: Event, sends: m.Sends) -> list[Outcome]:
+        """Return the rules' step, and those that give a head up early or close another first."""
+        outcomes, reply = [self._take_step(node, jobs, event)], cause_of(event)
+        if not isinstance(reply, m.View | m.Served) or reply.request is None:
+            return outcomes
+        if (job := jobs.running.get(reply.request)) is None:
+            return outcomes
+        if isinstance(job.operation, m.Produce | m.Consume | m.Commit):
+            for head_id in {it.segment.id for _, it in sends if isinstance(it, m.Fence)}:
+                early = self._take_step(node, jobs.having(replace(job, given_up=head_id)), event)
+                if early.due != outcomes[0].due:
+                    outcomes.append(early)
+        elif isinstance(job.operation, m.TopicCommand) and isinstance(reply, m.View):
+            waits = (close(job, head) for head in retired_heads(reply.topic))
+            outcomes += (Outcome(jobs.having(wait.job), wait.to_stores) for wait in waits)
+        return outcomes
 
     def _with_kept_views(
-        self, node: Frontend, asking: Outcome, fenced: set[SegmentId]
-    ) -> Iterator[Outcome]:
-        """Yield the steps of a produce that takes an earlier view instead of asking for a head."""
-        names = [it.topic for _, it in asking.due if isinstance(it, m.OpenSegment)]
-        for view in self.topics:
-            if asking.job is not None and view.name in names:
-                for each in _with_view(node, asking.job, view, fenced):
-                    yield each._replace(suspects=asking.suspects)
+        self, node: Frontend, request: RequestId, asking: Outcome, sends: m.Sends
+    ) -> list[Outcome]:
+        """Return the steps in which produces take earlier views instead of asking for heads."""
+        outcomes = [asking]
+        appending = {it.request for _, it in sends if isinstance(it, m.Append)}
+        for question in asking.due:
+            asked = question.message
+            if not isinstance(asked, m.OpenSegment):
+                continue
+            if asked.request != request and question in sends and asked.request not in appending:
+                continue  # The choices of many parts would multiply.
+            views = [m.View(asked.request, it) for it in self.topics if it.name == asked.topic]
+            for before, view in product(outcomes.copy(), views):
+                others = tuple(each for each in before.due if each != question)
+                for step in self._steps(node, before.jobs, Delivery("", view, 0), sends):
+                    outcome = Outcome(step.jobs, others + step.due, asking.suspects)
+                    if outcome not in outcomes and not self._missing(
+                        node.settings, request, step, sends
+                    ):
+                        outcomes.append(outcome)
+        return outcomes[1:]
+
+    def _with_shared_closings(self, node: Frontend, jobs: Jobs, event: Event) -> Iterator[Outcome]:
+        """[TGT-19] Yield the steps in which a request goes on from what another has heard."""
+        for closing in self.closings:
+            sharing = jobs
+            for job in jobs.running.values():
+                if job.closing is not None and job.closing.segment.id == closing.segment.id:
+                    sharing = sharing.having(replace(job, closing=closing))
+            if sharing != jobs:
+                yield self._take_step(node, sharing, event)
 
     def _missing(
         self, settings: Settings, request: RequestId, outcome: Outcome, sends: m.Sends
@@ -248,7 +339,7 @@ class JobShadows(Evidence):
         sealed = {
             it.segment_id
             for _, it in sent
-            if isinstance(it, m.RecordSeal) and it.request == request
+            if isinstance(it, m.RecordSeal) and it.request and whole_request(it.request) == request
         }
         missing = []
         for due in outcome.due:
@@ -257,7 +348,7 @@ class JobShadows(Evidence):
                 continue
             if isinstance(message, m.Routed):
                 is_sent = any(self._asks_the_same(settings, each, message) for each in sent)
-            elif isinstance(message, m.Fence):
+            elif isinstance(message, m.Fence | m.Audit | m.ListCopies):
                 is_sent = due in sent
             else:
                 receivers = {to for to, it in outcome.due if it == message}
@@ -294,26 +385,6 @@ class JobShadows(Evidence):
                 yield from key_position(latest, operation.records[0].key)
 
 
-def _take_step(node: Frontend, request: RequestId, job: Job | None, event: Any) -> Outcome:  # noqa: ANN401 - of this role
-    """Take the step that the rules name, at a frontend that has no other job."""
-    jobs = node.jobs if job is None else node.jobs.set(request, job)
-    after, due = frontend.step(replace(node, jobs=jobs), event)
-    return Outcome(after.jobs.get(request), due, after.suspects)
-
-
-def _with_view(node: Frontend, job: Job, view: Topic, fenced: set[SegmentId]) -> Iterator[Outcome]:
-    """Yield the steps with a view: a job may give a head up early, and close any retired one."""
-    arrival = Delivery("", m.View(job.request, view), 0)
-    yield _take_step(node, job.request, job, arrival)
-    if isinstance(job.operation, m.Produce | m.Consume):
-        for head_id in fenced:
-            yield _take_step(node, job.request, replace(job, given_up=head_id), arrival)
-    elif isinstance(job.operation, m.TopicCommand):
-        for head in retired_heads(view):
-            wait = close(job, head)
-            yield Outcome(wait.job, wait.to_stores)
-
-
 def retired_heads(view: Topic) -> list[Segment]:
     """Return the heads of the ranges that are not active."""
     return [
@@ -327,15 +398,20 @@ def _is_newer(view: Topic, other: Topic) -> bool:
     """Whether a view shows a command, a segment, a seal or an expiry that another lacks."""
 
     def age(log: Log) -> tuple[int, bool, int]:
-        return log.next_seq, log.head is None, -len(log.segments)
+        return log.next_seq, log.head is None, log.first_seq
 
     return view.version > other.version or any(
         age(log) > age(other.logs.get(range_id, Log())) for range_id, log in view.logs.items()
     )
 
 
+def _job_of(message: m.Message) -> RequestId | None:
+    return getattr(message, "request", None)
+
+
 def _request_of(send: m.Send) -> RequestId | None:
-    return getattr(send.message, "request", None)
+    job = _job_of(send.message)
+    return None if job is None else whole_request(job)
 
 
 def _normal(message: m.Message) -> m.Message:
@@ -345,6 +421,15 @@ def _normal(message: m.Message) -> m.Message:
             return replace(message, max_records=1)
         case m.Response(request, InvalidArgument()):
             return m.Response(request, InvalidArgument("", ""))
+        case m.Response(request, m.Parts(parts)):
+            return m.Response(request, m.Parts(tuple(sorted(parts, key=lambda it: it.places))))
+        case m.Response(request, m.Health(obstacles)):
+            return m.Response(request, m.Health(tuple(sorted(obstacles, key=repr))))
+        case m.Response(request, m.LastPage() as page):
+            successors = (replace(it, after=tuple(sorted(it.after))) for it in page.successors)
+            return m.Response(
+                request, replace(page, successors=tuple(sorted(successors, key=repr)))
+            )
         case _:
             return message
 
@@ -357,6 +442,8 @@ def _does_for(message: m.Message, due: m.Message) -> bool:
         case m.RecordSeal() as seal, m.RecordSeal(request, segment_id):
             # Any end will do for which it has the evidence.
             return (seal.request, seal.segment_id) == (request, segment_id)
+        case m.Fetch(request, topic, None, None), m.Fetch() as brief:
+            return (request, topic) == (brief.request, brief.topic)
         case m.Read() as read, m.Read(max_records=most) if read.max_records > most:
             return False
         case _:
@@ -380,6 +467,7 @@ def _clauses(cause: object, operation: m.Operation) -> str:
     with_a_view: dict[type, str] = {
         m.Produce: "TGT-38, TGT-39, TGT-45",
         m.Consume: "TGT-40, TGT-41, TGT-45",
+        m.Commit: "TGT-41",
         m.Roll: "TGT-44",
         m.Describe: "TGT-21",
     }

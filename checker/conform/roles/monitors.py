@@ -1,13 +1,27 @@
 """What the judges of all roles share: their interface, and the error for a broken clause."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from malachi_model.checker.model.network.nodes import Event, Node
 from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address
+from malachi_model.spec.vocabulary import Broker
 
 Exchange = Callable[[Event], Sends]
 """Tells the program's node of an event, and returns what it sends."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramNode:
+    """One node of a program, as its monitor knows it."""
+
+    name: Address
+    exchange: Exchange
+    revision: int
+    brokers: Collection[Broker]
+    """The stores of its cluster, also those that have not joined."""
 
 
 class ClauseError(Exception):

@@ -7,11 +7,9 @@ from malachi_model.checker.model.network.codecs import WIRE
 from malachi_model.checker.model.network.truth import range_name
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.hashing import position_of
-from malachi_model.reference.target.messages import AddVnode
-from malachi_model.reference.target.ring import owner_of
+from malachi_model.reference.target.ring import Subject, owner_of
 from malachi_model.reference.target.values import Ring, Settings, Topic
 from malachi_model.reference.vnodes import RING_BITS
-from malachi_model.spec.vocabulary import TopicName
 
 HASHES = 1 << 32
 LONGEST_KEY = 80
@@ -30,12 +28,10 @@ def key_position(topic: Topic, key: bytes | None) -> Iterator[str]:
     )
 
 
-def name_positions(
-    settings: Settings, ring: Ring, subjects: Iterable[TopicName | AddVnode]
-) -> Iterator[str]:
+def name_positions(settings: Settings, ring: Ring, subjects: Iterable[Subject]) -> Iterator[str]:
     """Yield a line for each name, if its hash chooses among several vnodes."""
     for name in subjects:
-        if len(ring) > 1 and not isinstance(name, AddVnode):
+        if len(ring) > 1 and isinstance(name, str):
             owner = owner_of(settings, ring, name)
             yield (
                 f"hash:      the name {_quoted(name.encode())} has the hash "

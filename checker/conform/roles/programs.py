@@ -1,21 +1,25 @@
-"""The program under test: a process and a folder for each node of its role."""
+"""The programs under test: a process and a folder for each node of their roles."""
 
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
 from malachi_model.checker.conform.channel import ChannelError, Line, StrayOutputError
 from malachi_model.checker.conform.messages import Limits, Message
-from malachi_model.checker.conform.roles.envelopes import Init, event_line, read_answer
+from malachi_model.checker.conform.roles.envelopes import Init, event_line, read_answer, revision_in
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.nodes import Event, Node, first_nodes
+from malachi_model.checker.model.network.revisions import FIRST
+from malachi_model.checker.model.network.stage import small_layout
 from malachi_model.checker.model.network.truth import segment_name
-from malachi_model.reference.target.events import Damage, Delivery
+from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.messages import Sends
-from malachi_model.reference.target.values import Address
+from malachi_model.reference.target.values import Address, Settings
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
 
@@ -47,11 +51,21 @@ class Process(Protocol):
 class ProgramError(Exception):
     """Raised when the program hangs, dies or writes nonsense."""
 
-    def __init__(self, outcome: str, text: str, complaints: bytes) -> None:
+    def __init__(self, outcome: str, text: str, complaints: bytes, role: str) -> None:
         super().__init__(text)
+        self.role = role
         self.outcome = outcome
         self.complaints = complaints
         """The end of what the program wrote on standard error."""
+
+
+class RevisionError(ValueError):
+    """Raised when programs, or a program and a case, are of different revisions."""
+
+
+def role_of(node: Node) -> str:
+    """Return the name of a node's role."""
+    return type(node).__name__.lower()
 
 
 def event_text(event: Event | Init) -> str:
@@ -65,87 +79,168 @@ def event_text(event: Event | Init) -> str:
             return type(event).__name__
 
 
-class Programs:
-    """Runs the nodes of one role. A process serves many runs, since a start is slow."""
+@dataclass(slots=True, eq=False)
+class Worker:
+    """The processes, one after the other, that are one node in each run."""
 
-    def __init__(self, role: str, start: Callable[[], Process], root: Path) -> None:
-        self.role = role
+    role: str
+    name: Address
+    """The node that it is, or was last."""
+    process: Process | None = None
+    earlier_log: bytes = b""
+    """The end of the standard error of its processes that have ended."""
+
+    @property
+    def log(self) -> bytes:
+        """The end of its standard error."""
+        latest = b"" if self.process is None else self.process.stderr_tail()
+        return (self.earlier_log + latest)[-Limits().stderr_bytes :]
+
+    def kill(self) -> None:
+        """End its process without a warning, if it has one."""
+        if self.process is not None:
+            self.process.kill()
+            self.earlier_log, self.process = self.log, None
+
+
+class Programs:
+    """Runs the nodes of some roles. A process serves many runs, since a start is slow."""
+
+    def __init__(self, starts: Mapping[str, Callable[[], Process]], root: Path) -> None:
+        self.roles = tuple(starts)
+        """The roles that programs take in the next run. The others are the reference's."""
         self.lines: list[Line] = []
         """The lines of the current run."""
-        self._start = start
+        self.revision: int | None = None
+        """The revision in which they are spoken to, from the handshake on."""
+        self._starts = starts
         self._root = root
-        self._processes: dict[Address, Process] = {}
-        self._earlier_logs: dict[Address, bytes] = {}
-        """The end of the standard error of each node's processes that have ended."""
+        self._workers: list[Worker] = []
+        self._nodes: dict[Address, Worker] = {}
+        self._last_msg_id = 0
+
+    def handshake(self) -> int:
+        """Return the revision of the programs. Raises ProgramError and RevisionError."""
+        if self.revision is None:
+            layout, named = small_layout(), {}
+            for name, node in first_nodes(layout).items():
+                if (role := role_of(node)) in self.roles and role not in named:
+                    named[role] = self._start(self._worker_for(name, role), layout.settings)
+            if len(set(named.values())) > 1:
+                said = ", ".join(f"the {role} is of revision {it}" for role, it in named.items())
+                raise RevisionError(f"{said}: a cluster has one revision, so test them apart")
+            self.revision = named[self.roles[0]]
+        return self.revision
+
+    def _start(self, worker: Worker, settings: Settings) -> int:
+        """Start a process, and return the revision with which it answers an `Init` of the first."""
+        worker.process = self._starts[worker.role]()
+        folder = self._root / "handshake"
+        _empty(folder)
+        self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
+        revision = revision_in(self.lines[-1][1])
+        if revision == FIRST:
+            # Such a program may count on a `Start` after each `Init`.
+            self._exchange(worker, Start(0), FIRST)
+        return revision
+
+    def _worker_for(self, name: Address, role: str) -> Worker:
+        if name not in self._nodes:
+            busy = self._nodes.values()
+            worker = next((it for it in self._workers if it.role == role and it not in busy), None)
+            if worker is None:
+                worker = Worker(role, name)
+                self._workers.append(worker)
+            worker.name, self._nodes[name] = name, worker
+        return self._nodes[name]
+
+    @contextmanager
+    def only(self, *roles: str) -> Iterator[None]:
+        """Let the reference have all other roles for a while."""
+        before, self.roles = self.roles, roles
+        try:
+            yield
+        finally:
+            self.roles = before
+
+    def begin_run(self) -> None:
+        """Forget the nodes and the lines of the last run."""
+        self.lines, self._nodes, self._last_msg_id = [], {}, 0
 
     def boot(self, name: Address, first: Node, *, is_blank: bool, is_killed: bool) -> None:
         """Let a node begin with its folder alone. `first` is its state in a new cluster."""
-        if is_killed and name in self._processes:
-            self._kill(name)
-        folder = self._root / name
+        worker = self._worker_for(name, role_of(first))
+        if is_killed:
+            worker.kill()
+        if worker.process is None:
+            self._start(worker, first.settings)
+        # A case may give a node any name, so that name is no part of a path.
+        folder = self._root / f"{worker.role}-{self._workers.index(worker) + 1}"
         if is_blank:
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir(exist_ok=True)
-        if name not in self._processes:
-            self._processes[name] = self._start()
+            _empty(folder)
         entries = first.entries if isinstance(first, Vnode) else Map()
-        if self.step(name, Init(self.role, str(folder), first.settings, entries)):
-            said = f"{name} sent messages at Init: send nothing before Start"
-            raise ProgramError("error/protocol", said, self._log_of(name))
+        self.step(name, Init(worker.role, str(folder), first.settings, entries))
 
     def step(self, name: Address, event: Event | Init) -> Sends:
         """Tell a node of an event, and return what it sends, each message once."""
-        process, msg_id = self._processes[name], len(self.lines) // 2 + 1
-        line = event_line(name, event, msg_id)
+        assert self.revision is not None
+        sends = self._exchange(self._nodes[name], event, self.revision)
+        # The network repeats messages by itself. Doubling at each step would only flood it.
+        return tuple(dict.fromkeys(sends)) if len(sends) > 1 else sends
+
+    def _exchange(self, worker: Worker, event: Event | Init, revision: int) -> Sends:
+        assert worker.process is not None
+        self._last_msg_id += 1
+        line = event_line(worker.name, event, self._last_msg_id, revision)
         self.lines.append((">", line))
         try:
-            answer = process.exchange(line)
+            answer = worker.process.exchange(line)
             self.lines.append(("<", answer))
-            sends = read_answer(answer, name, msg_id)
+            sends = read_answer(answer, worker.name, self._last_msg_id, revision)
+            if isinstance(event, Init):
+                revision_in(answer)
         except StrayOutputError as error:
             said = f"{error}; standard output is for answers alone: write logs to standard error"
-            raise self._failure(name, event, error.outcome, said) from None
+            raise _failure(worker, event, error.outcome, said) from None
         except ChannelError as error:
-            raise self._failure(name, event, error.outcome, str(error)) from None
+            raise _failure(worker, event, error.outcome, str(error)) from None
         except MalformedError as error:
             said = f"gave a malformed answer: {error}"
-            raise self._failure(name, event, "error/protocol", said) from None
-        # The network repeats messages by itself. Doubling at each step would only flood it.
-        return tuple(dict.fromkeys(sends))
-
-    def _failure(self, name: Address, event: Event | Init, outcome: str, said: str) -> ProgramError:
-        process = self._processes[name]
-        process.end_input()
-        process.wait_for_exit(time.monotonic() + FAILED_EXIT_SECONDS)
-        self._kill(name)
-        text = f"at {event_text(event)}, the {self.role} {name} {said}"
-        return ProgramError(outcome, text, self._log_of(name))
+            raise _failure(worker, event, "error/protocol", said) from None
+        if sends and isinstance(event, Init):
+            said = "sent messages: send nothing before Start"
+            raise _failure(worker, event, "error/protocol", said)
+        return sends
 
     def logs(self) -> dict[Address, bytes]:
         """Return the end of the standard error of each node that has written any."""
-        names = sorted({*self._earlier_logs, *self._processes})
-        return {name: log for name in names if (log := self._log_of(name))}
-
-    def _log_of(self, name: Address) -> bytes:
-        log = self._earlier_logs.get(name, b"")
-        if name in self._processes:
-            log += self._processes[name].stderr_tail()
-        return log[-Limits().stderr_bytes :]
-
-    def _kill(self, name: Address) -> None:
-        self._processes[name].kill()
-        self._earlier_logs[name] = self._log_of(name)
-        del self._processes[name]
+        return {name: log for name in sorted(self._nodes) if (log := self._nodes[name].log)}
 
     def finish(self) -> None:
         """Close the input of all processes, and give them time to end by themselves."""
-        for process in self._processes.values():
+        processes = [each.process for each in self._workers if each.process is not None]
+        for process in processes:
             process.end_input()
         deadline = time.monotonic() + EXIT_SECONDS
-        for process in self._processes.values():
+        for process in processes:
             process.wait_for_exit(deadline)
 
     def close(self) -> None:
         """Kill all processes that are left."""
-        while self._processes:
-            self._processes.popitem()[1].kill()
+        for worker in self._workers:
+            worker.kill()
+
+
+def _failure(worker: Worker, event: Event | Init, outcome: str, said: str) -> ProgramError:
+    """End a process that has given no valid answer, and return the error."""
+    assert worker.process is not None
+    worker.process.end_input()
+    worker.process.wait_for_exit(time.monotonic() + FAILED_EXIT_SECONDS)
+    worker.kill()
+    text = f"at {event_text(event)}, the {worker.role} {worker.name} {said}"
+    return ProgramError(outcome, text, worker.log, worker.role)
+
+
+def _empty(folder: Path) -> None:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(exist_ok=True)

@@ -4,11 +4,12 @@ from collections.abc import Mapping
 
 from malachi_model.checker.model.defects.target import arrangements
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE, BIND, FIRST
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.values import Span
+from malachi_model.reference.target.values import Disk, Span
 from malachi_model.spec.commands import (
     BindTopicPolicy,
     CreateTopic,
@@ -17,8 +18,10 @@ from malachi_model.spec.commands import (
     SealTopic,
     SplitRange,
 )
+from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
     START,
+    Broker,
     Cursor,
     Group,
     Offset,
@@ -31,12 +34,23 @@ from malachi_model.spec.vocabulary import (
 )
 
 
-def _restart_all(stage: Stage) -> None:
+def name_of(race: Arrangement) -> str:
+    """Return the name under which a race is selected."""
+    return race.arrange.__name__.strip("_").replace("_", "-")
+
+
+def races_in(module: Mapping[str, object]) -> dict[str, Arrangement]:
+    """Return the races among the variables of a module, by name."""
+    return {name_of(each): each for each in module.values() if isinstance(each, Arrangement)}
+
+
+def restart_all(stage: Stage) -> None:
+    """Let each node crash and start again."""
     for node in stage.network.nodes:
         stage.do(Restart(node))
 
 
-@arranged(bits=1)
+@arranged(bits=1, newcomers=1)
 def every_operation(stage: Stage) -> None:
     """Clients make each kind of request, and each that is refused, and nothing fails."""
     low, high, merged, missing = (RangeId(TOPIC, Sequence(seq)) for seq in (1, 2, 3, 9))
@@ -69,7 +83,14 @@ def every_operation(stage: Stage) -> None:
         *(SealTopic(TOPIC), SealTopic(TOPIC), batch("b"), m.Describe(TOPIC)),
         *(DeleteTopic(TOPIC), CreateTopic(TOPIC, 32), m.GetCommitted(group, ROOT)),
     )
-    for operation in (*wrong, *life):
+    newcomer, first = Disk(Broker("b4"), 0), stage.network.layout.disks[0]
+    of_brokers: tuple[m.Operation, ...] = (
+        *(m.CheckHealth(), m.RetireBroker(newcomer.broker), m.RetireBroker(first.broker)),
+        *(m.AddBroker(first), m.AddBroker(newcomer), m.AddBroker(newcomer)),
+        *(m.AddBroker(newcomer, Map(rack="a")), m.AddBroker(Disk(newcomer.broker, 1))),
+        *(m.RetireBroker(newcomer.broker), m.RetireBroker(newcomer.broker), m.AddBroker(newcomer)),
+    )
+    for operation in (*wrong, *life, *(of_brokers if stage.network.layout.newcomers else ())):
         stage.ask(operation)
 
 
@@ -189,10 +210,12 @@ def move_of_an_expired_segment(stage: Stage) -> None:
 
 @arranged()
 def repeated_refused_commit(stage: Stage) -> None:
-    """A commit is refused, and arrives again when its range exists."""
-    early = m.Commit(Group("g"), arrangements.CHILD, Cursor(0, Offset(1)))
-    stage.ask(early, repeat=kind("Forward"))
-    stage.ask(SplitRange(ROOT))
+    """A commit is refused because its topic is deleted, and arrives again after the next one."""
+    stage.begin(arrangements.commit(0), hold=kind("Forward"))
+    stage.ask(DeleteTopic(TOPIC))
+    stage.held.clear()
+    stage.deliver(repeat=kind("Forward"))
+    stage.ask(CreateTopic(TOPIC, 1))
     stage.release()
 
 
@@ -205,7 +228,7 @@ def restart_with_all_kinds_of_copies(stage: Stage) -> None:
     stage.coordinate(6, suspects=[one])
     stage.produce("b")
     stage.do(DamageCopy(other, FIRST))
-    _restart_all(stage)
+    restart_all(stage)
 
 
 @arranged()
@@ -214,9 +237,9 @@ def restart_during_a_handover(stage: Stage) -> None:
     stage.do(LoseDisk(stage.network.layout.brokers[0]))
     stage.coordinate(1)
     stage.ask(BIND, repeat=kind("Operate"))
-    stage.ask(arrangements.commit(1))
+    stage.ask(arrangements.commit(0))
     stage.begin(ADD_VNODE, lose=kind("Handover"))
-    _restart_all(stage)
+    restart_all(stage)
 
 
 @arranged()
@@ -224,21 +247,21 @@ def restart_after_a_handover(stage: Stage) -> None:
     """Both vnodes restart, and then a handover and a command arrive again."""
     stage.ask(ADD_VNODE, repeat=kind("Handover"))
     stage.ask(BIND, repeat=kind("Operate"))
-    stage.ask(arrangements.commit(1))
+    stage.ask(arrangements.commit(0))
     for node in ("v1", "v2"):
         stage.do(Restart(node))
     stage.release()
 
 
-RACES: Mapping[str, Arrangement] = {
-    each.arrange.__name__.replace("_", "-"): each
-    for each in (
-        arrangements.plain_requests,
-        arrangements.plain_commands,
-        every_operation,
-        *vars(arrangements).values(),
-        *globals().values(),
-    )
-    if isinstance(each, Arrangement)
+PLAIN_RACES: Mapping[str, Arrangement] = {
+    name_of(each): each
+    for each in (arrangements.plain_requests, arrangements.plain_commands, every_operation)
 }
-"""By name. Those without faults come first, since a new program fails there."""
+"""Those without faults. They come first, since a new program fails there."""
+RACES: Mapping[str, Arrangement] = {
+    **PLAIN_RACES,
+    **races_in(vars(arrangements)),
+    **{name_of(defect.shown_in): defect.shown_in for defect in TARGET_DEFECTS},
+    **races_in(globals()),
+}
+"""By name."""

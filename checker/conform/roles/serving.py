@@ -10,11 +10,15 @@ from malachi_model.checker.conform.roles.envelopes import (
     Init,
     Line,
     answer_line,
+    init_answer,
     read_event,
+    revision_in,
 )
 from malachi_model.checker.model.calls.terms import MalformedError, parse_json_line, to_json_line
 from malachi_model.checker.model.network.codecs import Codecs, field_types
 from malachi_model.checker.model.network.nodes import Node, Roles
+from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Damage, Delivery
@@ -30,19 +34,27 @@ CODECS = Codecs(is_brief=True)
 class RoleServer:
     """One process of the reference. It is also a channel to itself, for a test without pipes."""
 
-    def __init__(self, role: str, roles: Roles = Roles()) -> None:
+    def __init__(self, role: str, roles: Roles | None = None, revision: int = LATEST) -> None:
+        """Without `roles`, it runs the reference of the revision that each `Init` names."""
         self.role = role
-        self.roles = roles
+        self.revision = revision
+        """The revision with which it answers an `Init`."""
+        self._own_roles = roles
+        self._roles = roles or roles_in(revision)
+        self._spoken = revision
         self._node: Node | None = None
         self._file = Path()
         self._codecs: dict[str, Any] = {}
 
     def exchange(self, message: Line) -> Line:
         """Return the answer to a line. Raises MalformedError."""
-        name, event, msg_id = read_event(message)
+        name, event, msg_id = read_event(message, self._spoken)
         if isinstance(event, Init):
+            if self._own_roles is None:
+                self._spoken = revision_in(message)
+                self._roles = roles_in(self._spoken)
             self._load(name, event)
-            return answer_line(name, (), msg_id)
+            return init_answer(name, msg_id, self.revision)
         before = self._node
         if before is None:
             raise MalformedError("the first line must be an Init")
@@ -51,10 +63,10 @@ class RoleServer:
         )
         if is_foreign or (isinstance(event, Damage) and self.role != "store"):
             return answer_line(name, (), msg_id)
-        self._node, sends = self.roles.step(before, event)
+        self._node, sends = self._roles.step(before, event)
         if any(getattr(self._node, it) is not getattr(before, it) for it in before.DURABLE):
             self._save()
-        return answer_line(name, sends, msg_id)
+        return answer_line(name, sends, msg_id, self._spoken)
 
     def _load(self, name: Address, init: Init) -> None:
         if init.role != self.role:

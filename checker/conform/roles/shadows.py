@@ -11,30 +11,41 @@ from itertools import islice
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.conform.roles.envelopes import body_of
-from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange
-from malachi_model.checker.conform.roles.positions import key_position, name_positions
+from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.model.calls.terms import Term, to_json_bytes
 from malachi_model.checker.model.network.nodes import Event
-from malachi_model.checker.model.network.truth import segment_name
-from malachi_model.checker.model.network.wording import envelope_text, segment_text
+from malachi_model.checker.model.network.revisions import FIRST
+from malachi_model.checker.model.network.wording import envelope_text
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.support.wording import cut_middle
-from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target import store, vnode
+from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
-from malachi_model.reference.target.ring import subject_of
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import Address, RequestId, Segment, Span, Topic
+from malachi_model.reference.target.values import (
+    Address,
+    Segment,
+    Span,
+)
 from malachi_model.reference.target.vnode import Vnode
-from malachi_model.spec.commands import SealTopic
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
 PROBE = Broker("probe")
 """The sender of the harness's own questions."""
-QUESTIONS = (m.Read, m.Locate, m.SendTail, m.ListCopies, m.CheckDisk, m.Fetch, m.ListTopics)
-"""The messages that change no state."""
+QUESTIONS = (
+    m.Read,
+    m.Locate,
+    m.SendTail,
+    m.ListCopies,
+    m.CheckDisk,
+    m.Probe,
+    m.Fetch,
+    m.ListTopics,
+    m.Audit,
+)
+"""The messages that change nothing that is durable."""
 MOST_DIFFERENCES = 4
 LONGEST_VALUE = 160
 CLAUSES: Mapping[type, str] = {
@@ -62,6 +73,21 @@ CLAUSES: Mapping[type, str] = {
     m.Handover: "TGT-34",
 }
 """The clauses that say what a node does at each kind of event."""
+LATER_CLAUSES: Mapping[type, str] = {
+    **CLAUSES,
+    m.Holds: "TGT-6, TGT-8",
+    m.Remove: "TGT-13, TGT-14, TGT-53",
+    m.Read: "TGT-15, TGT-62",
+    m.Probe: "TGT-55",
+    m.Fetch: "TGT-21, TGT-57",
+    m.ListTopics: "TGT-21, TGT-24, TGT-60",
+    m.OpenSegment: "TGT-22, TGT-23, TGT-54",
+    m.Present: "TGT-55",
+    m.Formatted: "TGT-24, TGT-56",
+    m.Members: "TGT-56, TGT-59",
+    m.Audit: "TGT-64",
+}
+"""The same in revision 2."""
 
 State = TypeVar("State", Store, Vnode)
 
@@ -74,9 +100,12 @@ def cause_of(event: Event) -> object:
 class Shadow(ABC, Generic[State]):
     """Demands the messages that the clauses demand, in any order, and allows repetitions."""
 
-    def __init__(self, name: Address, exchange: Exchange) -> None:
-        self.name = name
-        self.exchange = exchange
+    def __init__(self, program: ProgramNode) -> None:
+        self.name = program.name
+        self.exchange = program.exchange
+        self.is_first_revision = program.revision == FIRST
+        self.reference = roles_in(program.revision)
+        self.clauses_at = CLAUSES if self.is_first_revision else LATER_CLAUSES
         self.sent: set[m.Send] = set()
 
     def step(self, node: Any, event: Event) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
@@ -92,7 +121,8 @@ class Shadow(ABC, Generic[State]):
             for question in self.probes(after, event):
                 asked = Delivery(PROBE, question, 0)
                 answers = self.exchange(asked)
-                if details := self._faults(after, self.follow(after, asked, answers)[1], answers):
+                after, right = self.follow(after, asked, answers)
+                if details := self._faults(after, right, answers):
                     details += self.hashes(after, event, due)
                     when = f"asked {type(question).__name__} after {event_text(event)}"
                     raise self._wrong_answer(clauses, when, details)
@@ -101,6 +131,8 @@ class Shadow(ABC, Generic[State]):
 
     def _faults(self, node: State, due: m.Sends, sends: m.Sends) -> list[str]:
         """Return the lines that show what is wrong with an answer, or none."""
+        if sends == due:
+            return []
         missing = [it for it in due if not any(self.does_for(node, each, it) for each in sends)]
         unasked = [each for each in sends if not any(self.does_for(node, each, it) for it in due)]
         # The network could have repeated any earlier message, so the node may do so too.
@@ -195,21 +227,26 @@ def _differences(wanted: Term, got: Term, path: str) -> Iterator[str]:
 class StoreShadow(Shadow[Store]):
     """A store may serve fewer records than it has, and replicate more often and more."""
 
-    def __init__(self, name: Address, exchange: Exchange) -> None:
-        super().__init__(name, exchange)
+    def __init__(self, program: ProgramNode) -> None:
+        super().__init__(program)
         self.segments: dict[SegmentId, Segment] = {}
         """Each segment as the last message showed it."""
         self.heads: set[Segment] = set()
         """The segments of all `Append`s."""
 
-    def follow(self, node: Store, event: Any, sends: m.Sends) -> tuple[Store, m.Sends]:  # noqa: ANN401, ARG002 - no choice changes a store
-        """Take the reference's step."""
+    def follow(self, node: Store, event: Any, sends: m.Sends) -> tuple[Store, m.Sends]:  # noqa: ANN401 - of this role
+        """Take the reference's step, and note the records that the program has sent beyond that."""
         cause = cause_of(event)
         if isinstance(segment := getattr(cause, "segment", None), Segment):
             self.segments[segment.id] = segment
         if isinstance(cause, m.Append):
             self.heads.add(cause.segment)
-        return store.step(node, event)
+        after, due = self.reference.store(node, event)
+        if not self.is_first_revision and sends != due:
+            for send in sends:
+                if self.may_add(after, send):
+                    after = _with_records_under_way(after, send)
+        return after, due
 
     def clauses(self, node: Store, event: Event, due: m.Sends) -> str:  # noqa: ARG002 - the event decides
         """Name the clauses that decide a step."""
@@ -217,21 +254,27 @@ class StoreShadow(Shadow[Store]):
             case Start():
                 return "TGT-1" if node.disk.id == store.BLANK else "TGT-2, TGT-14"
             case Tick():
-                return "TGT-6"
+                return "TGT-6" if self.is_first_revision else "TGT-52"
             case m.Tail(segment):
                 return "TGT-11" if segment.seal is None else "TGT-12"
             case cause:
-                return CLAUSES[type(cause)]
+                return self.clauses_at[type(cause)]
 
     def probes(self, node: Store, event: Event) -> Iterator[m.Message]:
-        """Ask for the inventory, and after a restart for all records and markers."""
+        """Ask for the inventory, and after a restart or a removal for records and markers."""
+        cause = cause_of(event)
+        if isinstance(cause, Tick) and not node.leads:
+            return
         yield m.ListCopies()
-        if isinstance(event, Start):
-            for segment_id in sorted(node.copies):
-                # Asked for a head, a store sends all that it has, even an empty tail. So only one
-                # that remembers a removed copy stays silent. With a seal, both would.
-                head = replace(self.segments[segment_id], seal=None, moves=0)
-                yield m.SendTail(head, head.start, PROBE)
+        asked: list[Segment] = []
+        if isinstance(cause, Start) and (node.copies or node.expired):
+            asked = list(self.segments.values())
+        elif isinstance(cause, m.Remove) and cause.segment_id in self.segments:
+            asked = [self.segments[cause.segment_id]]
+        for segment in asked:
+            # Asked for a head, a store sends all that it has, even an empty tail. So only one
+            # that remembers a removed copy stays silent. With a seal, both would.
+            yield m.SendTail(replace(segment, seal=None, moves=0), segment.start, PROBE)
 
     def does_for(self, node: Store, send: m.Send, due: m.Send) -> bool:
         """Whether a message is the one that is due, up to the number of its records."""
@@ -240,8 +283,8 @@ class StoreShadow(Shadow[Store]):
                 shorter = replace(wanted, span=whole.between(whole.start, span.end))
                 return send.to == due.to and got == shorter
             case m.Replicate(segment, span), m.Replicate(wanted_segment, wanted_span):
-                is_same = (send.to, segment, span.end) == (due.to, wanted_segment, wanted_span.end)
-                return is_same and self.may_add(node, send)
+                is_same = (send.to, segment) == (due.to, wanted_segment)
+                return is_same and span.end >= wanted_span.end and self.may_add(node, send)
             case _:
                 return send == due
 
@@ -260,108 +303,19 @@ class StoreShadow(Shadow[Store]):
         return has_no_gap and is_whole_batches and span == own.between(span.start, span.end)
 
 
+def _with_records_under_way(node: Store, send: m.Send) -> Store:
+    """Return a primary that need not send the records of a `Replicate` again before a reminder."""
+    assert isinstance(send.message, m.Replicate)
+    segment, span = send.message.segment, send.message.span
+    lead = node.leads[segment.id]
+    follower = next(disk for disk in segment.replicas if disk.broker == send.to)
+    if follower not in lead.sent or span.end < lead.sent[follower]:
+        return node
+    lead = replace(
+        lead, sent=lead.sent.set(follower, span.end), reminded=lead.reminded - {follower}
+    )
+    return replace(node, leads=node.leads.set(segment.id, lead))
+
+
 def _batch_starts(span: Span) -> set[int | None]:
     return {span.offset_of(request) for request in span.requests}
-
-
-class VnodeShadow(Shadow[Vnode]):
-    """A vnode may choose among equally good brokers, and repeat at any step what a tick sends."""
-
-    def follow(self, node: Vnode, event: Any, sends: m.Sends) -> tuple[Vnode, m.Sends]:  # noqa: ANN401 - of this role
-        """Take the reference's step, but give a new head the brokers that the program chose."""
-        after, due = vnode.step(node, event)
-        asked = cause_of(event)
-        if not isinstance(asked, m.OpenSegment) or after.entries is node.entries:
-            return after, due
-        entry = after.entries[asked.topic]
-        range_id = entry.topic.range_for(asked.key)
-        assert range_id is not None
-        log = entry.topic.logs[range_id]
-        head = log.segments[-1]
-        views = (it for _, it in sends if isinstance(it, m.View) and it.request == asked.request)
-        chosen = next(filter(None, (view.topic.segment(head.id) for view in views)), head)
-        if chosen.replicas == head.replicas:
-            return after, due
-        if (flaw := _flaw_in_placement(node, entry.topic, chosen, asked.suspects)) is not None:
-            harm = f"{self.name} gives {segment_name(head.id)} {flaw}"
-            raise ClauseError("TGT-23", harm, [f"it lists {segment_text(chosen)}"])
-        log = replace(log, segments=(*log.segments[:-1], replace(head, replicas=chosen.replicas)))
-        topic = replace(entry.topic, logs=entry.topic.logs.set(range_id, log))
-        entries = after.entries.set(asked.topic, replace(entry, topic=topic))
-        view = m.Send(event.sender, m.View(asked.request, topic))
-        return replace(after, entries=entries), (view,)
-
-    def clauses(self, node: Vnode, event: Event, due: m.Sends) -> str:
-        """Name the clauses that decide a step."""
-        match cause_of(event):
-            case Start():
-                return "the durable fields of a vnode"
-            case Tick():
-                return "TGT-24, TGT-33"
-            case cause if not node.ring and isinstance(cause, m.Routed):
-                return "TGT-34"
-            case m.Forward(_, m.AddVnode()):
-                return "TGT-20, TGT-33"
-            case cause if isinstance(cause, m.Routed) and due and type(due[0].message) is m.Moved:
-                return "TGT-20"
-            case cause:
-                return CLAUSES[type(cause)]
-
-    def probes(self, node: Vnode, event: Event) -> Iterator[m.Message]:
-        """Ask for all topics, and for the positions if the event may have touched them."""
-        if isinstance(event, Tick):
-            return
-        for name in sorted(node.entries):
-            topic = node.entries[name].topic
-            if isinstance(cause_of(event), m.Operate) and topic.retired_head() is not None:
-                # TGT-30 puts this command off. The reference's frontends never send such a one.
-                yield m.Operate(RequestId(PROBE, 0), SealTopic(name), topic.version)
-        yield m.ListTopics(frozenset())
-        if isinstance(cause_of(event), Start | m.Handover | m.Forward):
-            for name in sorted(node.entries):
-                for group, range_id in sorted(node.entries[name].positions):
-                    request = RequestId(PROBE, len(self.sent))
-                    yield m.Forward(request, m.GetCommitted(group, range_id))
-
-    def hashes(self, node: Vnode, event: Event, sends: m.Sends) -> Iterator[str]:
-        """Yield the position of the key of a new head, or of the names whose owner is at issue."""
-        asked = cause_of(event)
-        if isinstance(asked, m.Forward) and isinstance(asked.operation, m.AddVnode):
-            moved = {name for _, it in sends if isinstance(it, m.Handover) for name in it.entries}
-            yield from name_positions(node.settings, node.ring, sorted({*moved, *node.entries}))
-        elif isinstance(asked, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
-            yield from name_positions(node.settings, node.ring, [subject_of(asked)])
-        elif isinstance(asked, m.OpenSegment) and asked.topic in node.entries:
-            yield from key_position(node.entries[asked.topic].topic, asked.key)
-
-    def may_add(self, node: Vnode, send: m.Send) -> bool:
-        """Whether a tick would send this message now."""
-        return send in vnode.step(node, Tick(0))[1]
-
-
-def _flaw_in_placement(
-    node: Vnode, topic: Topic, segment: Segment, suspects: frozenset[Broker]
-) -> str | None:
-    """Say which preference of TGT-23 a choice of disks ignores. The ranking is no demand."""
-    settings = node.settings
-    brokers = [disk.broker for disk in segment.replicas]
-    if not len(set(brokers)) == len(brokers) == settings.replicas:
-        return f"{len(set(brokers))} different brokers, and not {settings.replicas}"
-    if any(node.disks.get(disk.broker) != disk for disk in segment.replicas):
-        return "a disk that is not the last known one of its broker"
-    spread_by = settings.policy_of(topic).spread_by
-    for place, broker in enumerate(brokers):
-        earlier = brokers[:place]
-        merit = {
-            it: (
-                it not in suspects,
-                domains_covered([*earlier, it], spread_by, settings.attributes),
-            )
-            for it in sorted(node.disks)
-            if it not in earlier
-        }
-        best = max(merit, key=merit.__getitem__)
-        if merit[best] > merit[broker]:
-            reason = "is not suspected" if merit[best][0] > merit[broker][0] else "adds a domain"
-            return f"{broker} as replica {place + 1}, although {best} {reason}"
-    return None

@@ -23,8 +23,8 @@ STARTS = {
     "frontend": "The frontend starts without jobs. It keeps only `taken`, in `self.durable`.",
 }
 TICKS = {
-    "store": "The timer fires. A store does nothing: whoever waits for it asks again.",
-    "vnode": "The timer fires. The vnode checks each disk, and repeats its open handovers.",
+    "store": "The timer fires. The store reminds the followers that owe it an answer (TGT-52).",
+    "vnode": "The timer fires. The vnode checks disks, repeats news, and drops late proposals.",
     "coordinator": "The timer fires. The coordinator acts on its reports, and asks again (TGT-46).",
     "frontend": "The timer fires. Each job asks again, or gives up if it is late (TGT-45).",
 }

@@ -5,8 +5,9 @@ that would end a job are held back, and most others arrive twice. So a job meets
 segments, sources and rounds, and views in any order.
 """
 
+from malachi_model.checker.conform.roles.real_clusters import RealContents
 from malachi_model.checker.model.network.actions import MessageId, Restart
-from malachi_model.checker.model.network.mixes import Dice
+from malachi_model.checker.model.network.mixes import Dice, kinds_for
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.stage import TOPIC, Fates, Stage, kind, small_layout
 from malachi_model.checker.model.network.workload import Workload
@@ -17,8 +18,11 @@ from malachi_model.spec.vocabulary import ByteSize
 
 SLOW, OTHER = "f1", "f2"
 """The frontend whose requests are slow, and the one through which the cluster changes."""
-LAST_REPLIES = ("Stored", "Served", "Decided", "RecordSeal")
-SLOW_KINDS = (*["produce"] * 4, *["consume"] * 4, "roll", "roll", "reshape", "topic", "commit")
+LAST_REPLIES = ("Stored", "Served", "Decided", "RecordSeal", "PastEnd", "Inventory")
+SLOW_KINDS = (
+    *["produce", "keys", "consume"] * 4,
+    *("roll", "roll", "reshape", "topic", "progress", "progress", "follow", "wild", "health"),
+)
 CHANGES = (*["produce"] * 7, *["roll"] * 4, *["reshape"] * 4, "topic")
 REQUESTS = 4
 MOST_MOVES = 16
@@ -47,6 +51,8 @@ class SlowRequests:
         self.dice = dice
         self.stage = stage
         self.workload = Workload(dice, stage.truth, (TOPIC,), ())
+        self.workload.contents = RealContents(dice)
+        self.kinds = kinds_for(stage.network.layout, SLOW_KINDS)
         self.fates = Fates(hold=self._is_held, lose=self._is_lost, repeat=self._is_repeated)
 
     def play(self) -> None:
@@ -56,7 +62,7 @@ class SlowRequests:
             self._change()
         for _ in range(REQUESTS):
             requests = [
-                stage.begin(self._draw(dice.choice(SLOW_KINDS)), SLOW, **self.fates)
+                stage.begin(self._draw(dice.choice(self.kinds)), SLOW, **self.fates)
                 for _ in range(dice.choice((1, 1, 2)))
             ]
             for _ in range(MOST_MOVES):
@@ -70,7 +76,8 @@ class SlowRequests:
             self._change()
         elif draw == "tick":
             suspects = [each for each in stage.network.layout.brokers if dice.chance(0.08)]
-            stage.tick(SLOW, suspects=suspects, **self.fates)
+            stores = stage.network.layout.brokers if dice.chance(0.3) else ()
+            stage.tick(SLOW, *stores, suspects=suspects, **self.fates)
         else:
             held = [
                 (each, message)

@@ -1,118 +1,56 @@
-"""Plays judged runs in which a program has one role, and shrinks a run that fails."""
+"""Plays judged runs in which programs have some roles, and shrinks a run that fails."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from functools import partial
+from itertools import product
 
 from malachi_model.checker.conform import channel
-from malachi_model.checker.conform.roles.evidence import Evidence
-from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
-from malachi_model.checker.conform.roles.hash_races import hash_races
-from malachi_model.checker.conform.roles.jobs import JobShadows
-from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, Monitor
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs
-from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.real_values import TODAY
+from malachi_model.checker.conform.roles.cast import Cast
+from malachi_model.checker.conform.roles.last_messages import last_messages
+from malachi_model.checker.conform.roles.monitors import ClauseError
+from malachi_model.checker.conform.roles.programs import ProgramError, Programs, RevisionError
+from malachi_model.checker.conform.roles.real_clusters import (
+    begin_late,
+    with_real_names,
+    with_real_numbers,
+)
 from malachi_model.checker.conform.roles.saved_steps import depends_on_roles
-from malachi_model.checker.conform.roles.shadows import StoreShadow, VnodeShadow
 from malachi_model.checker.conform.roles.slow_requests import SlowRequests, draw_slow_layout
-from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import why_impossible, why_not_read
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import DamageCopy
-from malachi_model.checker.model.network.codecs import Step
-from malachi_model.checker.model.network.drawing import Drawer
-from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_layout, draw_mix
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, first_nodes
+from malachi_model.checker.model.network.actions import Action, Ask, DamageCopy, Elapse
+from malachi_model.checker.model.network.codecs import WIRE_OF, Step
+from malachi_model.checker.model.network.mixes import Dice
+from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.player import BreachError, Player
-from malachi_model.checker.model.network.random_runs import Line, Run, take_loosely
+from malachi_model.checker.model.network.random_runs import (
+    Line,
+    Run,
+    draw_run,
+    drawer_of,
+    take_loosely,
+)
+from malachi_model.checker.model.network.revisions import FIRST, has_class
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError
+from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
 from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.report.target_runs import run_lines
 from malachi_model.checker.support.shrinking import Shrinker
-from malachi_model.reference.target.events import Start
-from malachi_model.reference.target.messages import Sends
-from malachi_model.reference.target.store import BLANK, Store, blank
-from malachi_model.reference.target.values import Address
+from malachi_model.reference.target.values import Address, Settings
 
-MONITORS: Mapping[str, Callable[[Address, Exchange], Monitor]] = {
-    "store": StoreShadow,
-    "vnode": VnodeShadow,
-    "coordinator": Evidence,
-    "frontend": JobShadows,
-}
-OWN_RACES: Mapping[str | None, Mapping[str, Arrangement]] = {
-    "vnode": {**hash_races("vnode"), **VNODE_RACES},
-    "frontend": {**hash_races("frontend"), **FRONTEND_RACES},
-}
-"""The races that only the test of one role has."""
-RANDOM_RUNS = 30
-"""How many random runs the default test has."""
-SLOW_RUNS_EACH = 2
-"""How many runs with slow requests a frontend gets for each random run."""
 SHRINKING_SECONDS = 20
 LINES = "the rule that each event gets one valid answer"
 """What a program breaks that hangs, dies or writes nonsense."""
 SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
-
-
-class Cast:
-    """The program's nodes in one run."""
-
-    def __init__(self, programs: Programs, layout: Layout, *, kills: bool) -> None:
-        self.programs = programs
-        self.kills = kills
-        """Whether a crash ends the node's process. If not, `Init` alone makes it forget."""
-        self.steps = 0
-        """How many steps the program's nodes have taken since the cluster was formed."""
-        self.first = {
-            name: node
-            for name, node in first_nodes(layout).items()
-            if type(node).__name__.lower() == programs.role
-        }
-        self.monitors = {
-            name: MONITORS[programs.role](name, partial(programs.step, name)) for name in self.first
-        }
-
-    def form(self) -> None:
-        """Start each node with an empty folder. What it sends at this start is lost."""
-        self.programs.lines = []
-        for name, node in self.first.items():
-            self.programs.boot(name, node, is_blank=True, is_killed=False)
-            if isinstance(node, Store):
-                self.monitors[name].step(
-                    blank(node.settings, node.disk.broker), Start(node.disk.id)
-                )
-            else:
-                self.monitors[name].step(node, Start(0))
-
-    def step(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Let one of the program's nodes take a step."""
-        self.steps += 1
-        if isinstance(event, Start):
-            is_blank = isinstance(node, Store) and node.disk.id == BLANK
-            # A kill shows what was not written. With an empty folder, it would only cost a start.
-            is_killed = self.kills and not is_blank
-            self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=is_killed)
-        return self.monitors[name].step(node, event)
-
-
-@dataclass(frozen=True, slots=True)
-class MixedRoles(Roles):
-    """The reference's roles, and the program in the place of one."""
-
-    cast: Cast = field(kw_only=True)
-
-    def step_at(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Let the program or the reference take a node's step."""
-        if name in self.cast.monitors:
-            return self.cast.step(name, node, event)
-        return self.step(node, event)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +66,10 @@ class Failure:
     transcript: Sequence[channel.Line]
     logs: Mapping[Address, bytes]
     """The end of each node's standard error, up to the failure."""
+    roles: tuple[str, ...]
+    """The role at fault. For a broken promise, that may be any of several: see `blame`."""
+    cast: tuple[str, ...]
+    """The roles that programs had in the run."""
 
     @property
     def title(self) -> str:
@@ -145,8 +87,23 @@ class AbortedRunError(ProgramError):
     """A ProgramError with the run that has led to it."""
 
     def __init__(self, error: ProgramError, failure: Failure) -> None:
-        super().__init__(error.outcome, str(error), error.complaints)
+        super().__init__(error.outcome, str(error), error.complaints, error.role)
         self.failure = failure
+
+
+class LaterRevisionError(Exception):
+    """Raised when a race needs what the revision of its cluster lacks."""
+
+
+class RevisionStage(Stage):
+    """A stage on which clients ask only for what its revision has."""
+
+    def do(self, action: Action) -> Played:
+        """Play one action. Raises LaterRevisionError."""
+        revision = self.network.layout.revision
+        if isinstance(action, Ask) and not has_class(revision, type(action.operation)):
+            raise LaterRevisionError
+        return super().do(action)
 
 
 class Trial:
@@ -154,12 +111,14 @@ class Trial:
 
     def __init__(self, programs: Programs, layout: Layout, *, kills: bool) -> None:
         self.cast = Cast(programs, layout, kills=kills)
-        self.roles = MixedRoles(cast=self.cast)
+        self.roles = self.cast.beside(roles_in(layout.revision))
         self.failure: Failure | None = None
         self.remark = ""
         """Why the run did not go as it is written, although nothing is broken."""
         self.doubt = ""
         """Why the run is no pass, although nothing is broken."""
+        self.is_left_out = False
+        """Whether the run asks more than the revision of the programs can give."""
 
     @contextmanager
     def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
@@ -177,12 +136,27 @@ class Trial:
             # A breach of service needs its phase whole: without some deliveries, any role fails.
             steps = script() if name in SERVICE else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
+            if name in SERVICE:
+                answers = tuple(last_messages(player, self.cast.monitors, harm))
             rule = f"{name} ({statement_of(name).clause})"
-            self.failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
+            failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
+            self.failure = replace(failure, roles=self.cast.programs.roles)
+        except LaterRevisionError:
+            self.is_left_out = True
 
     def _failure(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> Failure:
         programs = self.cast.programs
-        return Failure(run, rule, harm, details, self.cast.kills, programs.lines, programs.logs())
+        return Failure(
+            run,
+            rule,
+            harm,
+            details,
+            self.cast.kills,
+            programs.lines,
+            programs.logs(),
+            (self.cast.acting,),
+            programs.roles,
+        )
 
 
 def _interrupted_run(player: Player) -> Run:
@@ -196,10 +170,40 @@ def _interrupted_run(player: Player) -> Run:
 Play = Callable[[Programs], Trial]
 
 
+def revision_of(programs: Programs) -> int:
+    """Return the revision of the programs. Raises AbortedRunError and RevisionError."""
+    try:
+        return programs.handshake()
+    except ProgramError as error:
+        run = Run(Player(small_layout()), ())
+        failure = Failure(
+            run,
+            LINES,
+            str(error),
+            (),
+            kills=False,
+            transcript=programs.lines,
+            logs=programs.logs(),
+            roles=(error.role,),
+            cast=programs.roles,
+        )
+        raise AbortedRunError(error, failure) from None
+
+
+def _for_programs(layout: Layout, programs: Programs) -> Layout:
+    """Return a cluster without what the revision of the programs lacks."""
+    if revision_of(programs) != FIRST:
+        return layout
+    codec = WIRE_OF[FIRST].of(Settings)
+    settings = codec.decode(codec.encode(layout.settings), "settings")
+    return replace(layout, settings=settings, newcomers=(), revision=FIRST)
+
+
 def play_race(race: Arrangement, programs: Programs) -> Trial:
     """Play an arranged race, and then judge service."""
-    trial = Trial(programs, race.layout, kills=True)
-    stage = Stage(race.layout, trial.roles)
+    layout = _for_programs(race.layout, programs)
+    trial = Trial(programs, layout, kills=True)
+    stage = RevisionStage(layout, trial.roles)
     with trial.judging(stage.player, lambda: stage.script):
         trial.cast.form()
         try:
@@ -212,15 +216,16 @@ def play_race(race: Arrangement, programs: Programs) -> Trial:
 
 
 def play_random(seed: int, programs: Programs) -> Trial:
-    """Draw and play the run of a seed."""
-    dice = Dice(seed)
-    focus = dice.choice(FOCUSES)
-    layout = draw_layout(dice, focus)
+    """Draw and play the run of a seed, with real values."""
+    dice, layout, mix = draw_run(seed, revision_of(programs))
+    layout, mix = with_real_names(dice, with_real_numbers(dice, layout), mix)
     trial = Trial(programs, layout, kills=False)
-    mix = draw_mix(dice, focus, layout)
-    drawer = Drawer(dice, Player(layout, trial.roles), mix, cuts_links=True)
-    with trial.judging(drawer.player, lambda: drawer.script):
+    stage = Stage(layout, trial.roles)
+    drawer = drawer_of(dice, stage.player, mix)
+    with trial.judging(stage.player, lambda: [*stage.script, *drawer.script]):
         trial.cast.form()
+        with suppress(StageError):  # The phase of service reports nodes that talk for ever.
+            begin_late(dice, stage)
         drawer.play()
     return trial
 
@@ -228,12 +233,13 @@ def play_random(seed: int, programs: Programs) -> Trial:
 def play_slow(seed: int, programs: Programs) -> Trial:
     """Draw and play a run with slow requests."""
     dice = Dice(seed)
-    layout = draw_slow_layout(dice)
+    layout = _for_programs(with_real_numbers(dice, draw_slow_layout(dice)), programs)
     trial = Trial(programs, layout, kills=False)
     stage = Stage(layout, trial.roles)
     with trial.judging(stage.player, lambda: stage.script):
         trial.cast.form()
         try:
+            stage.do(Elapse(TODAY))
             SlowRequests(dice, stage).play()
         except StageError as error:
             trial.remark = f"the run ended early: {error}"
@@ -243,8 +249,11 @@ def play_slow(seed: int, programs: Programs) -> Trial:
 def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Trial:
     """Play those steps of a case that can happen: a corrected program may send other messages.
 
-    Raises StepError for a step that could happen with no program.
+    Raises StepError for a step that could happen with no program, and RevisionError.
     """
+    if (revision := revision_of(programs)) != layout.revision:
+        said = f"the case is of revision {layout.revision}, and the program of revision {revision}"
+        raise RevisionError(f"{said}: save the run again with this program")
     # A case does not say whether its crashes ended the process, and either way can show a fault.
     for kills in (False, True):
         trial = Trial(programs, layout, kills=kills)
@@ -277,43 +286,49 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
     return trial
 
 
-def default_plays(
-    seed: int = 0, count: int = RANDOM_RUNS, role: str | None = None
-) -> dict[str, Play]:
-    """Return the arranged races and some random runs, by their names. A role may have more."""
-    races = {**RACES, **OWN_RACES.get(role, {})}
-    plays: dict[str, Play] = {name: partial(play_race, race) for name, race in races.items()}
-    if role == "frontend":
-        for each in range(seed, seed + SLOW_RUNS_EACH * count):
-            plays[f"slow-{each}"] = partial(play_slow, each)
-    for each in range(seed, seed + count):
-        plays[f"random-{each}"] = partial(play_random, each)
-    return plays
+def blame(failure: Failure, play: Play, programs: Programs) -> Failure:
+    """Return the failure of a program that fails the run alone too, or else the joint one."""
+    if len(failure.roles) == 1:
+        return failure
+    for role, again in product(
+        failure.roles, (partial(_replay, failure, failure.run.lines()), play)
+    ):
+        with programs.only(role), suppress(ProgramError):
+            if (found := again(programs).failure) is not None:
+                return found
+    return failure
 
 
 def shrink(failure: Failure, programs: Programs) -> Failure:
     """Return a shorter run that breaks the same rule. Each candidate is played with the program."""
-    layout, lines = failure.run.player.network.layout, failure.run.lines()
+    lines = failure.run.lines()
     deadline = time.monotonic() + SHRINKING_SECONDS
 
     def attempt(fewer: Sequence[Line]) -> list[Line] | None:
         nonlocal failure
-        trial = Trial(programs, layout, kills=failure.kills)
-        _play_loosely(trial, layout, fewer)
-        found = trial.failure
-        if found and found.rule == failure.rule and len(found.run.script) < len(failure.run.script):
+        found = _replay(failure, fewer, programs).failure
+        if (
+            found
+            and (found.rule, found.roles) == (failure.rule, failure.roles)
+            and len(found.run.script) < len(failure.run.script)
+        ):
             failure = found
             return found.run.lines()
         return None
 
-    with suppress(ProgramError):  # What is found already says more, and each hang costs a timeout.
+    # What is found already says more than a ProgramError, and each hang costs a timeout.
+    with programs.only(*failure.cast), suppress(ProgramError):
         Shrinker(lines, attempt, lambda: time.monotonic() < deadline).shrink()
     return failure
 
 
-def _play_loosely(trial: Trial, layout: Layout, lines: Sequence[Line]) -> None:
+def _replay(failure: Failure, lines: Sequence[Line], programs: Programs) -> Trial:
+    """Play those of some lines that can happen, in the cluster of a failure."""
+    layout = failure.run.player.network.layout
+    trial = Trial(programs, layout, kills=failure.kills)
     player = Player(layout, trial.roles)
     kept: list[Line] = []
     with trial.judging(player, lambda: [step for step, _ in kept]):
         trial.cast.form()
         take_loosely(player, lines, kept)
+    return trial

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from malachi_model.checker.model.defects.target import arrangements
+from malachi_model.checker.conform.roles.races import races_in
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, kind
@@ -58,10 +58,15 @@ def policy_through_a_topics_life(stage: Stage) -> None:
 @arranged()
 def commits_in_two_sources(stage: Stage) -> None:
     """Two groups commit cursors whose offsets fall as their sources rise, and the other way."""
+    for _ in range(7):
+        stage.produce("a")
     stage.ask(SplitRange(ROOT))
+    for _ in range(3):
+        stage.produce("b")
+    child = stage.truth.topic(TOPIC).range_for(b"k") or ROOT
     for source, offset in ((0, 5), (1, 2), (0, 7), (1, 1), (1, 3)):
-        stage.ask(m.Commit(Group("g"), arrangements.CHILD, Cursor(source, Offset(offset))))
-    stage.ask(m.Commit(Group("h"), arrangements.CHILD, Cursor(0, Offset(0))))
+        stage.ask(m.Commit(Group("g"), child, Cursor(source, Offset(offset))))
+    stage.ask(m.Commit(Group("h"), child, Cursor(0, Offset(0))))
 
 
 @arranged()
@@ -75,9 +80,5 @@ def refused_command_and_deleted_topic_move(stage: Stage) -> None:
     stage.release()
 
 
-VNODE_RACES: Mapping[str, Arrangement] = {
-    name.replace("_", "-"): each
-    for name, each in globals().items()
-    if isinstance(each, Arrangement)
-}
+VNODE_RACES: Mapping[str, Arrangement] = races_in(globals())
 """By name."""

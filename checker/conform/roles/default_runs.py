@@ -1,0 +1,84 @@
+"""The names of all runs, and which of them the test of each role plays.
+
+Beside its fixed races, a role gets the runs in `selected_runs.json`. `python -m bench.role_runs`
+chooses them by the mutants that they kill. They are stored by name, so each stays a valid run when
+the roles or the draws change, and only catches less.
+"""
+
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+
+from malachi_model.checker.conform.roles.coordinator_races import COORDINATOR_RACES
+from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
+from malachi_model.checker.conform.roles.hash_races import hash_races
+from malachi_model.checker.conform.roles.races import PLAIN_RACES, RACES
+from malachi_model.checker.conform.roles.trials import Play, play_race, play_random, play_slow
+from malachi_model.checker.conform.roles.value_races import VALUE_RACES
+from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.defects.target.seeding import Arrangement
+
+SELECTED = Path(__file__).with_name("selected_runs.json")
+OWN_RACES: Mapping[str, Mapping[str, Arrangement]] = {
+    "store": {},
+    "vnode": {**hash_races("vnode"), **VNODE_RACES},
+    "coordinator": {**hash_races("coordinator"), **COORDINATOR_RACES},
+    "frontend": {**hash_races("frontend"), **FRONTEND_RACES},
+}
+"""The races that are written for one role."""
+RANDOM_RUNS = 30
+"""How many random runs are played from a given seed on."""
+SLOW_RUNS_EACH = 2
+"""How many runs with slow requests a frontend gets for each of those."""
+SEEDED = re.compile(r"(random|slow)-(-?[0-9]{1,100})")
+
+
+def races_for(roles: Collection[str]) -> dict[str, Arrangement]:
+    """Return all races by name. Where roles have different ones of a name, the first keeps it."""
+    races = {**RACES, **VALUE_RACES}
+    for role in roles:
+        for name, race in OWN_RACES[role].items():
+            races[f"{name}-at-a-{role}" if name in races else name] = race
+    others = {**VNODE_RACES, **COORDINATOR_RACES, **FRONTEND_RACES}
+    return races | {name: race for name, race in others.items() if name not in races}
+
+
+def fixed_names(roles: Collection[str]) -> list[str]:
+    """Return the races that are played whatever they kill: they show what no mutant has."""
+    fixed = [*PLAIN_RACES.values(), *VALUE_RACES.values()]
+    fixed += (defect.shown_in for defect in TARGET_DEFECTS if defect.role in roles)
+    fixed += (race for role in roles for race in OWN_RACES[role].values())
+    fixed += (race for name, race in RACES.items() if "restart" in name)
+    return [name for name, race in races_for(roles).items() if race in fixed]
+
+
+def default_names(roles: Collection[str]) -> list[str]:
+    """Return the runs of the default test. The races come first, since they are easier to read."""
+    stored = json.loads(SELECTED.read_text("utf-8"))
+    chosen = dict.fromkeys([*fixed_names(roles), *(it for role in roles for it in stored[role])])
+    races = [name for name in races_for(roles) if name in chosen]
+    return races + [name for name in chosen if SEEDED.fullmatch(name)]
+
+
+def seeded_names(roles: Collection[str], seed: int, count: int) -> Iterator[str]:
+    """Yield the names of some random runs, from a seed on."""
+    if "frontend" in roles:
+        yield from (f"slow-{each}" for each in range(seed, seed + SLOW_RUNS_EACH * count))
+    yield from (f"random-{each}" for each in range(seed, seed + count))
+
+
+def plays_named(roles: Collection[str], names: Iterable[str]) -> dict[str, Play]:
+    """Return the runs with these names."""
+    races = races_for(roles)
+    plays: dict[str, Play] = {}
+    for name in names:
+        if seeded := SEEDED.fullmatch(name):
+            plays[name] = partial(
+                play_random if seeded[1] == "random" else play_slow, int(seeded[2])
+            )
+        else:
+            plays[name] = partial(play_race, races[name])
+    return plays

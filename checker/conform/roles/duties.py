@@ -1,0 +1,280 @@
+"""Judges a coordinator by the reports of each tick: what they allow, and what they demand.
+
+The promises of service would miss much: a frontend closes a head too, and a needless move breaks
+none of them. What the chapter leaves free stays free: the pace, the sources, and equal moves.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from malachi_model.checker.conform.roles.evidence import Evidence, Flaw
+from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.positions import name_positions
+from malachi_model.checker.conform.roles.programs import event_text
+from malachi_model.checker.conform.roles.shadows import comparison
+from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.service import BACKLOG_ROUNDS
+from malachi_model.reference.placing import domains_covered
+from malachi_model.reference.target import coordinator
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.events import Delivery, Tick
+from malachi_model.reference.target.ring import owner_of, subject_of
+from malachi_model.reference.target.values import Address, Disk, Segment, Topic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import SegmentId
+
+CLAUSES: Mapping[type, str] = {
+    m.ListTopics: "TGT-46",
+    m.ListCopies: "TGT-46",
+    m.Fence: "TGT-47",
+    m.RecordSeal: "TGT-18",
+    m.SendTail: "TGT-19, TGT-49",
+    m.Expire: "TGT-50",
+    m.Remove: "TGT-51",
+}
+AT_ONCE = m.ListTopics | m.ListCopies | m.RecordSeal | m.Expire | m.Remove
+"""The messages that no free choice puts off."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reports:
+    """What a coordinator acts on at one tick."""
+
+    node: Coordinator
+    tick: Tick
+
+    def listing(self, segment_id: SegmentId) -> tuple[Topic, Segment | None]:
+        """Return the view of a segment's topic, which may be empty, and the segment in it."""
+        name = segment_id.range_id.topic
+        topic = self.node.views.get(name, Topic(name))
+        return topic, topic.segment(segment_id)
+
+    def copies(self, segment: Segment) -> dict[Disk, m.CopyReport]:
+        """Return what each disk that has reported has of a segment."""
+        none = m.CopyReport(m.Status.OPEN, segment.start, 0, 0)
+        return {it.disk: it.copies.get(segment.id, none) for it in self.node.inventories.values()}
+
+    def best_moves(self, topic: Topic, segment: Segment) -> list[tuple[Disk, Disk]]:
+        """[TGT-48] Return all equally good moves, each as its old and its new disk."""
+        node, suspects = self.node, self.tick.suspects
+        settings = node.membership.applied_to(node.settings)
+        policy, retired = settings.policy_of(topic), node.membership.retired
+        reported = self.copies(segment)
+        absent = retired | (suspects - node.spared.get(topic.name, frozenset()))
+
+        def domains(disks: Sequence[Disk]) -> int:
+            brokers = (disk.broker for disk in disks)
+            return domains_covered(brokers, policy.spread_by, settings.attributes)
+
+        before, gains = domains(segment.replicas), {}
+        for old in segment.replicas:
+            is_lost = old.broker in node.inventories and old not in reported
+            kept = [disk for disk in segment.replicas if disk != old]
+            barred = suspects | retired | {disk.broker for disk in kept}
+            for new in reported:
+                after = domains([*kept, new])
+                is_allowed = after >= min(before, policy.min_domains or 0)
+                if is_allowed and new != old and new.broker not in barred:
+                    gains[old, new] = (is_lost or old.broker in absent, after)
+        best = max(gains.values(), default=None)
+        return [move for move, gain in gains.items() if gain == best and gain > (False, before)]
+
+    def may_close(self, topic: Topic, head: Segment) -> bool:
+        """[TGT-47] Whether a head has a cause to close, or there is any sign of a fault."""
+        copies = self.copies(head)
+        ends = {copies[disk].end if disk in copies else None for disk in head.replicas}
+        is_doubtful = bool(self.tick.suspects) or None in ends or len(ends) > 1
+        return is_doubtful or coordinator.must_close(self.node, topic, head, self.tick)
+
+    def flaws(self, send: m.Send) -> Iterator[Flaw]:
+        """Yield why these reports do not allow an order about a sealed segment."""
+        match send.message:
+            case m.Expire(segment_id):
+                if not any(_does_for(due, send) for due in self._orders()):
+                    yield Flaw("TGT-50", "lets a segment expire that is within its limits")
+            case m.Remove(_, moves) if moves is not None:
+                if send not in self._orders():
+                    yield Flaw("TGT-51", "removes a copy that is no leftover, or may be needed")
+            case m.MoveReplica(segment_id, moves, old, new):
+                topic, listed = self.listing(segment_id)
+                if listed is None or (old, new) not in self.best_moves(topic, listed):
+                    yield Flaw("TGT-48", "is none of the best moves, by the reports of this tick")
+            case m.SendTail(segment) as order if segment.seal is not None:
+                yield from self._flaws_in_healing(send.to, order, segment.seal.end)
+            case _:
+                return
+
+    def _flaws_in_healing(self, source: Address, order: m.SendTail, end: int) -> Iterator[Flaw]:
+        topic, segment = self.listing(order.segment.id)
+        copies = self.copies(order.segment)
+        disks: dict[Address, Disk] = {disk.broker: disk for disk in copies}
+        if segment != order.segment or source not in disks or order.to not in disks:
+            yield Flaw("TGT-46", "rests on a view or an inventory that this tick does not have")
+            return
+        held, target = copies[disks[source]], disks[order.to]
+        if held.status is m.Status.DAMAGED or held.end < end:
+            yield Flaw("TGT-49", "asks a source that has reported no whole copy")
+        if min(order.start, end) != min(copies[target].end, end):
+            yield Flaw("TGT-49", f"does not begin where the copy of {order.to} ends")
+        is_listed = target in order.segment.replicas
+        if not is_listed and all(target != new for _, new in self.best_moves(topic, order.segment)):
+            yield Flaw("TGT-48, TGT-60", f"makes a copy on {order.to}, which no best move needs")
+
+    def _orders(self) -> m.Sends:
+        return coordinator.tick(self.node, self.tick)[1]
+
+
+class Duties(Evidence):
+    """Follows what a coordinator knows, beside the evidence for each message.
+
+    A program of revision 1 was promised that no single step has to send anything. It is held only
+    to the routing of its orders, and to what stays due for many ticks.
+    """
+
+    def __init__(self, program: ProgramNode) -> None:
+        super().__init__(program)
+        self.ticks = 0
+        self.last: Reports | None = None
+        """Those of the last tick at which it has acted."""
+        self.sent_at: dict[m.Send, int] = {}
+        """The last tick at which it has sent each message."""
+        self.closable: set[SegmentId] = set()
+        self.wanted: list[m.Send] = []
+        """What has been due since the last tick, and may be put off."""
+        self.due_since: dict[m.Send, int] = {}
+        self.viewed_from: set[tuple[Address, object]] = set()
+        """The sender and the topic's name of each view."""
+
+    def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
+        """Return what the node knows, and what the program sends. Raises ClauseError."""
+        assert isinstance(node, Coordinator)
+        _, sends = super().step(node, event)
+        if isinstance(event, Tick):
+            self.ticks += 1
+            if not sends:
+                return node, sends  # When a node ticks is its own choice.
+            self.last = Reports(node, event)
+        after, due = self.reference.coordinator(node, event)
+        if isinstance(event, Delivery) and isinstance(event.message, m.View):
+            self.viewed_from.add((event.sender, event.message.topic.name))
+        if sends or due:
+            self._check_allowed(after, event, [it for it in sends if it not in self.sent_at], due)
+            self.sent_at.update(dict.fromkeys(sends, self.ticks))
+            self._check_due(event, sends, due)
+        if isinstance(event, Tick):
+            heads = (it.segment for _, it in sends if isinstance(it, m.Fence))
+            closing = {head.id for head in heads}
+            after = replace(
+                after, closings=Map(it for it in after.closings.items() if it[0] in closing)
+            )
+        return after, sends
+
+    def _check_allowed(
+        self, after: Coordinator, event: Event, new: list[m.Send], due: m.Sends
+    ) -> None:
+        """Judge the messages that the program sends for the first time."""
+        known = [] if self.last is None else [self.last]
+        if isinstance(event, Delivery):
+            # It may act on a report at once.
+            suspects = frozenset() if self.last is None else self.last.tick.suspects
+            known.append(Reports(after, Tick(event.now, suspects)))
+        for reports in known:
+            for topic in reports.node.views.values():
+                heads = filter(None, (log.head for log in topic.logs.values()))
+                unknown = [head for head in heads if head.id not in self.closable]
+                self.closable.update(it.id for it in unknown if reports.may_close(topic, it))
+        for send in new:
+            if send in due:
+                continue
+            self._check_routing(after, event, send)
+            if self.is_first_revision:
+                continue
+            if isinstance(send.message, m.Fence) and send.message.segment.id not in self.closable:
+                self.forbid(event, send, Flaw("TGT-47", "closes a head without a cause"))
+            flaws = [next(reports.flaws(send), None) for reports in known]
+            if flaws and flaws[0] is not None and None not in flaws:
+                self.forbid(event, send, flaws[0])
+
+    def _check_routing(self, node: Coordinator, event: Event, send: m.Send) -> None:
+        """[TGT-20] Demand that an order goes to the owner, or to a vnode that showed its topic."""
+        if not isinstance(send.message, m.Routed):
+            return
+        subject, settings = subject_of(send.message), node.settings
+        is_owner = send.to == owner_of(settings, node.ring, subject)
+        if not is_owner and (send.to, subject) not in self.viewed_from:
+            flaw = Flaw("TGT-20", "is for another vnode")
+            self.forbid(event, send, flaw, *name_positions(settings, node.ring, [subject]))
+
+    def _check_due(self, event: Event, sends: m.Sends, due: m.Sends) -> None:
+        """Demand what is due now, and what has been due for too many ticks."""
+        if not self.is_first_revision:
+            missing = [
+                it for it in due if isinstance(it.message, AT_ONCE) and not self._is_sent(it)
+            ]
+            if missing:
+                harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
+                details = comparison(self.name, sends, missing, [], sends)
+                raise ClauseError(CLAUSES[type(missing[0].message)], harm, details)
+        self.wanted += (it for it in due if isinstance(it.message, m.Fence) or _levels(it.message))
+        if not isinstance(event, Tick):
+            return
+        unsent = [it for it in (*self.wanted, *self._lone_healing(due)) if it not in self.sent_at]
+        self.due_since = {it: self.due_since.get(it, self.ticks) for it in unsent}
+        self.wanted = []
+        for send, since in self.due_since.items():
+            if self.ticks - since >= BACKLOG_ROUNDS:
+                harm = f"{self.name} never sends what has been due for {BACKLOG_ROUNDS} ticks"
+                details = comparison(self.name, sends, [send], [], ())
+                raise ClauseError(CLAUSES[type(send.message)], harm, details)
+
+    def _is_sent(self, due: m.Send) -> bool:
+        """Whether a message has left recently. How often a node repeats it is its own choice."""
+        since = self.ticks - BACKLOG_ROUNDS
+        if self.sent_at.get(due, since) > since:
+            return True
+        return any(at > since and _does_for(send, due) for send, at in self.sent_at.items())
+
+    def _lone_healing(self, due: m.Sends) -> list[m.Send]:
+        """Return the request to each source, if one listed copy is all that there is to heal.
+
+        Otherwise the pace, and the choice of a move, decide whose turn it is.
+        """
+        assert self.last is not None
+        node, suspects = self.last.node, self.last.tick.suspects
+        if not self.is_first_revision:
+            if not node.transfers and not any(isinstance(it, m.SendTail) for _, it in due):
+                return []
+            due = tuple(
+                send
+                for topic in node.views.values()
+                for log in topic.logs.values()
+                for segment in log.segments
+                if segment.seal is not None
+                for send in coordinator.heal(node, topic, segment, suspects)
+            )
+        orders = {it for _, it in due if isinstance(it, m.SendTail)}
+        if len(orders) != 1:
+            return []
+        (order,) = orders
+        if node.inventories[order.to].disk not in order.segment.replicas:
+            return []
+        return [send for send in due if send.message == order and send.to not in suspects]
+
+
+def _levels(message: m.Message) -> bool:
+    return isinstance(message, m.SendTail) and message.segment.seal is None
+
+
+def _does_for(send: m.Send, due: m.Send) -> bool:
+    """Whether a message does all that another does. Its routing is judged apart."""
+    match send.message, due.message:
+        case m.RecordSeal(_, sealed), m.RecordSeal(_, head):
+            return sealed == head  # Any end will do for which it has the evidence.
+        case m.Expire(last), m.Expire(wanted):
+            return last.range_id == wanted.range_id and last.seq >= wanted.seq
+        case m.Remove(last, None), m.Remove(wanted, None) if send.to == due.to:
+            return last.range_id == wanted.range_id and last.seq >= wanted.seq
+        case _:
+            return send == due

@@ -1,0 +1,265 @@
+"""The shadow of a vnode, which adopts the brokers and the numbers that the program chooses."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any
+
+from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.positions import key_position, name_positions
+from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
+from malachi_model.checker.model.network.nodes import Event
+from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.wording import segment_text
+from malachi_model.reference.placing import domains_covered
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target import vnode
+from malachi_model.reference.target.events import Start, Tick
+from malachi_model.reference.target.placement import choose_brokers
+from malachi_model.reference.target.ring import subject_of
+from malachi_model.reference.target.values import (
+    Disk,
+    Log,
+    Policy,
+    RequestId,
+    Segment,
+    Settings,
+    Topic,
+)
+from malachi_model.reference.target.vnode import Proposal, Vnode
+from malachi_model.spec.commands import SealTopic
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+OPENING = (m.OpenSegment, m.Present)
+"""The messages that change no topic while a head is only proposed."""
+
+
+class VnodeShadow(Shadow[Vnode]):
+    """A vnode may choose among equal brokers, show more in a view, and repeat what a tick sends."""
+
+    def __init__(self, program: ProgramNode) -> None:
+        super().__init__(program)
+        self.proposed_at: dict[int, Vnode] = {}
+        """The shadow before each proposal that the program has ever made, by its number."""
+
+    def follow(self, node: Vnode, event: Any, sends: m.Sends) -> tuple[Vnode, m.Sends]:  # noqa: ANN401 - of this role
+        """Take the reference's step, but give a new head the brokers that the program chose."""
+        after, due = self.reference.vnode(node, event)
+        asked = cause_of(event)
+        if isinstance(asked, m.OpenSegment) and after.entries is not node.entries:
+            # Revision 1 opens a head at once.
+            topic = after.entries[asked.topic].topic
+            range_id = topic.range_for(asked.key)
+            assert range_id is not None
+            head = topic.logs[range_id].segments[-1]
+            chosen = _shown(head.id, sends) or head
+            self._check_placement(node, chosen, asked.suspects)
+            return _with_replicas(after, due, chosen)
+        for range_id, proposal in after.proposals.items():
+            if range_id not in node.proposals:
+                return self._follow_proposal(node, after, proposal, sends) or (after, due)
+        if isinstance(asked, m.Present):
+            for range_id, proposal in node.proposals.items():
+                if range_id not in after.proposals:
+                    return self._follow_opening(node, proposal, event.now, sends)
+        return after, due
+
+    def _follow_proposal(
+        self, node: Vnode, after: Vnode, proposal: Proposal, sends: m.Sends
+    ) -> tuple[Vnode, m.Sends] | None:
+        """Adopt the number and the disks of the program's probes, if it sends any."""
+        probes = [it for _, it in sends if isinstance(it, m.Probe)]
+        if not probes:
+            return None
+        head = proposal.head
+        number = next((it.proposal for it in probes if it.proposal not in self.proposed_at), None)
+        if number is None:
+            harm = f"{self.name} proposes {segment_name(head.id)} under a number that it has used"
+            raise ClauseError("TGT-54", harm, [f"that is {probes[0].proposal}"])
+        self.proposed_at[number] = node
+        disks = [it.disk for it in probes if it.proposal == number]
+        if set(disks) != set(head.replicas):
+            # Their order shows only when the head opens. Until then, the best one counts.
+            head = replace(head, replicas=_best_first(node, head.id, disks, proposal.suspects))
+            self._check_placement(node, head, proposal.suspects)
+        adopted = after.proposals.set(head.id.range_id, replace(proposal, number=number, head=head))
+        due = tuple(m.Send(disk.broker, m.Probe(disk, number)) for disk in head.replicas)
+        return replace(after, proposals=adopted), due
+
+    def _follow_opening(
+        self, node: Vnode, proposal: Proposal, now: int, sends: m.Sends
+    ) -> tuple[Vnode, m.Sends]:
+        """Open or drop a head that a majority has confirmed, as a vnode with any ranking may."""
+        head = proposal.head
+        shown = _shown(head.id, sends)
+        settings, policy = placed_by = _placed_by(node, head.id)
+        has_changed = placed_by != _placed_by(self.proposed_at[proposal.number], head.id)
+        # The reference opens a head only on its own choice. After a change of the brokers or of the
+        # policy, only the program knows whether its choice is still the same.
+        brokers = choose_brokers(settings, policy, head.id, proposal.suspects)
+        if not isinstance(brokers, tuple) or (shown is None and has_changed):
+            brokers = ()
+        own = replace(head, replicas=tuple(node.disks[broker] for broker in brokers))
+        after, due = vnode.open_head(node, replace(proposal, head=own), now)
+        if after.entries is node.entries:
+            return after, due
+        if shown is not None and set(shown.replicas) == set(head.replicas):
+            self._check_placement(node, shown, proposal.suspects)
+            head = shown
+        return _with_replicas(after, due, head)
+
+    def _check_placement(self, node: Vnode, head: Segment, suspects: frozenset[Broker]) -> None:
+        if (flaw := _flaw_in_placement(node, head, suspects)) is not None:
+            harm = f"{self.name} gives {segment_name(head.id)} {flaw}"
+            raise ClauseError("TGT-23", harm, [f"it lists {segment_text(head)}"])
+
+    def does_for(self, node: Vnode, send: m.Send, due: m.Send) -> bool:
+        """Whether a message is the one that is due, up to a longer view and the order of a list."""
+        if send == due or send.to != due.to:
+            return send == due
+        match send.message, due.message:
+            case m.View(_, topic) as got, m.View(_, brief) as wanted if brief.name in node.entries:
+                whole = node.entries[brief.name].topic
+                return replace(got, topic=brief) == wanted and _is_between(brief, topic, whole)
+            case m.Audited() as audit, m.Audited(segments=segments) as right:
+                is_complete = Counter(audit.segments) == Counter(segments)
+                return is_complete and replace(audit, segments=segments) == right
+            case _:
+                return False
+
+    def clauses(self, node: Vnode, event: Event, due: m.Sends) -> str:  # noqa: PLR0911 - one case for each event
+        """Name the clauses that decide a step."""
+        match cause_of(event):
+            case Start():
+                return "the durable fields of a vnode"
+            case Tick():
+                return "TGT-24, TGT-33" + ("" if self.is_first_revision else ", TGT-56, TGT-59")
+            case cause if not node.ring and isinstance(cause, m.Routed):
+                return "TGT-34"
+            case m.Forward(_, m.AddVnode()):
+                return "TGT-20, TGT-33"
+            case cause if isinstance(cause, m.Routed) and due and type(due[0].message) is m.Moved:
+                return "TGT-20"
+            case m.Forward(_, m.AddBroker() | m.RetireBroker()):
+                return "TGT-58, TGT-59"
+            case cause:
+                return self.clauses_at[type(cause)]
+
+    def probes(self, node: Vnode, event: Event) -> Iterator[m.Message]:
+        """Ask for all topics, and for the positions if the event may have touched them."""
+        if isinstance(event, Tick) or (node.proposals and isinstance(cause_of(event), OPENING)):
+            return
+        for name in sorted(node.entries):
+            topic = node.entries[name].topic
+            if isinstance(cause_of(event), m.Operate) and topic.retired_head() is not None:
+                # TGT-30 puts this command off. The reference's frontends never send such a one.
+                yield m.Operate(RequestId(PROBE, 0), SealTopic(name), topic.version)
+        if self.is_first_revision:
+            yield m.ListTopics(frozenset())
+        else:
+            # A coordinator that does not suspect a broker would end its absence for all (TGT-60).
+            absent = (broker for _, broker in node.absences)
+            yield m.ListTopics(frozenset(), frozenset({*node.disks, *absent}))
+            if isinstance(cause_of(event), Start | m.Handover | m.Formatted | m.Members):
+                yield m.Audit(RequestId(PROBE, len(self.sent)))
+        if isinstance(cause_of(event), Start | m.Handover | m.Forward):
+            for name in sorted(node.entries):
+                for group, range_id in sorted(node.entries[name].positions):
+                    request = RequestId(PROBE, len(self.sent))
+                    yield m.Forward(request, m.GetCommitted(group, range_id))
+
+    def hashes(self, node: Vnode, event: Event, sends: m.Sends) -> Iterator[str]:
+        """Yield the position of the key of a new head, or of the names whose owner is at issue."""
+        asked = cause_of(event)
+        if isinstance(asked, m.Forward) and isinstance(asked.operation, m.AddVnode):
+            moved = {name for _, it in sends if isinstance(it, m.Handover) for name in it.entries}
+            yield from name_positions(node.settings, node.ring, sorted({*moved, *node.entries}))
+        elif isinstance(asked, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
+            yield from name_positions(node.settings, node.ring, [subject_of(asked)])
+        elif isinstance(asked, m.OpenSegment) and asked.topic in node.entries:
+            yield from key_position(node.entries[asked.topic].topic, asked.key)
+
+    def may_add(self, node: Vnode, send: m.Send) -> bool:
+        """Whether a tick would send this message now."""
+        return send in self.reference.vnode(node, Tick(0))[1]
+
+
+def _is_between(brief: Topic, shown: Topic, whole: Topic) -> bool:
+    """[TGT-57] Whether a view has the segments of a brief one, and any others of the topic."""
+    logs = {}
+    for range_id, log in whole.logs.items():
+        wanted = {*brief.logs[range_id].segments, *shown.logs.get(range_id, Log()).segments}
+        kept = tuple(each for each in log.segments if each in wanted)
+        logs[range_id] = replace(log, segments=kept, omitted=len(log.segments) - len(kept))
+    return shown == replace(whole, logs=whole.logs.update(logs))
+
+
+def _shown(segment_id: SegmentId, sends: m.Sends) -> Segment | None:
+    """Return a segment as a view among some messages shows it."""
+    shown = (it.topic.segment(segment_id) for _, it in sends if isinstance(it, m.View))
+    return next(filter(None, shown), None)
+
+
+def _with_replicas(node: Vnode, due: m.Sends, head: Segment) -> tuple[Vnode, m.Sends]:
+    """Give a head that has just opened other replicas, in a vnode and in its views."""
+    range_id = head.id.range_id
+
+    def placed(topic: Topic) -> Topic:
+        log = topic.logs[range_id]
+        segments = (*log.segments[:-1], replace(log.segments[-1], replicas=head.replicas))
+        return replace(topic, logs=topic.logs.set(range_id, replace(log, segments=segments)))
+
+    entry = node.entries[range_id.topic]
+    entries = node.entries.set(range_id.topic, replace(entry, topic=placed(entry.topic)))
+    return replace(node, entries=entries), tuple(
+        m.Send(to, replace(it, topic=placed(it.topic)) if isinstance(it, m.View) else it)
+        for to, it in due
+    )
+
+
+def _placed_by(node: Vnode, segment_id: SegmentId) -> tuple[Settings, Policy]:
+    """Return the brokers in service, as settings, and the policy of a segment's topic."""
+    settings, name = node.membership.applied_to(node.settings), segment_id.range_id.topic
+    return settings, settings.policy_of(node.entries.get(name, m.Entry(Topic(name))).topic)
+
+
+def _merits(
+    node: Vnode, segment_id: SegmentId, earlier: Sequence[Disk], suspects: frozenset[Broker]
+) -> dict[Disk, tuple[bool, int]]:
+    """Return the disks that can be the next replica: whether each is trusted, and the domains."""
+    settings, policy = _placed_by(node, segment_id)
+    taken = [disk.broker for disk in earlier]
+    return {
+        node.disks[broker]: (
+            broker not in suspects,
+            domains_covered([*taken, broker], policy.spread_by, settings.attributes),
+        )
+        for broker, _ in settings.first_disks
+        if broker not in taken
+    }
+
+
+def _best_first(
+    node: Vnode, segment_id: SegmentId, disks: Collection[Disk], suspects: frozenset[Broker]
+) -> tuple[Disk, ...]:
+    ordered: list[Disk] = []
+    while left := [disk for disk in disks if disk not in ordered]:
+        merits = _merits(node, segment_id, ordered, suspects)
+        ordered.append(max((merits.get(disk, (False, 0)), disk) for disk in left)[1])
+    return tuple(ordered)
+
+
+def _flaw_in_placement(node: Vnode, head: Segment, suspects: frozenset[Broker]) -> str | None:
+    """Say which preference of TGT-23 a choice of disks ignores. The ranking is no demand."""
+    count = len({disk.broker for disk in head.replicas})
+    if not count == len(head.replicas) == node.settings.replicas:
+        return f"{count} different brokers, and not {node.settings.replicas}"
+    for place, disk in enumerate(head.replicas):
+        merits = _merits(node, head.id, head.replicas[:place], suspects)
+        if disk not in merits:
+            return "a disk that is not the last known one of a broker in service"
+        best = max(merits, key=merits.__getitem__)
+        if merits[best] > merits[disk]:
+            reason = "is not suspected" if merits[best][0] > merits[disk][0] else "adds a domain"
+            return f"{disk.broker} as replica {place + 1}, although {best.broker} {reason}"
+    return None
