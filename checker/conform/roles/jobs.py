@@ -10,7 +10,7 @@ A divided batch has a job for each part. These are followed together, as one req
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import product
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.conform.roles.evidence import Evidence, Flaw, whole_request
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
@@ -21,7 +21,6 @@ from malachi_model.checker.model.network.nodes import Event, Node
 from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job, close
@@ -39,6 +38,9 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker
+
+if TYPE_CHECKING:
+    from malachi_model.reference.target.closing import Closing
 
 DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Forward | m.ListCopies | m.Response
 """The messages that a job may send for the first time only when they are due."""

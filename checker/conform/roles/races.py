@@ -191,8 +191,8 @@ def orders_for_a_blank_disk(stage: Stage) -> None:
     """A broker loses its disk, and then gets the orders to send its copy and to remove it."""
     stage.produce("a")
     stage.roll()
-    moved = stage.brokers()[-1]
-    stage.coordinate(6, suspects=[moved], hold=either(kind("Remove"), kind("SendTail", to=moved)))
+    moved = stage.brokers()[0]
+    stage.coordinate(8, suspects=[moved], hold=kind("Remove"), repeat=kind("SendTail", to=moved))
     stage.do(LoseDisk(moved))
     stage.release()
 

@@ -34,7 +34,12 @@ POLICIES = Map(
 )
 
 
-@arranged(brokers=7, racks="aaaab", policies=POLICIES, default_policy=Policy("rack", 2))
+@arranged(
+    brokers=7,
+    racks="aaaab",
+    policies=POLICIES.set(PolicyName("nothing"), arrangements.KEEPS_NOTHING),
+    default_policy=Policy("rack", 2),
+)
 def heads_under_each_policy(stage: Stage) -> None:
     """Heads open under each kind of policy while racks are suspected. Two brokers have no rack."""
     brokers = stage.network.layout.brokers
@@ -44,6 +49,8 @@ def heads_under_each_policy(stage: Stage) -> None:
             stage.tick("f1", suspects=suspects)
             stage.produce("a")
             stage.roll("f2")
+        stage.ask(BindTopicPolicy(TOPIC, PolicyName("nothing")))
+        stage.coordinate(2)  # Old segments would only make each view longer.
 
 
 @arranged(brokers=5, racks="aaabc", policies=POLICIES)

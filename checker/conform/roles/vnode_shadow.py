@@ -158,8 +158,8 @@ class VnodeShadow(Shadow[Vnode]):
             yield m.ListTopics(frozenset())
         else:
             # A coordinator that does not suspect a broker would end its absence for all (TGT-60).
-            absent = (broker for _, broker in node.absences)
-            yield m.ListTopics(frozenset(), frozenset({*node.disks, *absent}))
+            absent = frozenset({*node.disks, *(broker for _, broker in node.absences)})
+            yield m.ListTopics(frozenset(), frozenset() if isinstance(event, Start) else absent)
             if isinstance(cause_of(event), Start | m.Handover | m.Formatted | m.Members):
                 yield m.Audit(RequestId(PROBE, len(self.sent)))
         if isinstance(cause_of(event), Start | m.Handover | m.Forward):
