@@ -1,7 +1,8 @@
 """Small values of the target protocol, from which the tests of each role build its states."""
 
+from malachi_model.checker.model.network.nodes import crashed
 from malachi_model.reference.target import topics
-from malachi_model.reference.target.events import Delivery
+from malachi_model.reference.target.events import Delivery, Start
 from malachi_model.reference.target.messages import Send
 from malachi_model.reference.target.values import (
     Disk,
@@ -86,6 +87,11 @@ class Node:
     def gets(self, message, sender="f1"):
         """Let a message arrive."""
         return self.on(Delivery(sender, message, NOW))
+
+    def restarts(self):
+        """Crash, and start with what is durable."""
+        self.state = crashed(self.state)
+        return self.on(Start(1))
 
     def ignores(self, message, sender="f1"):
         """Whether a message changes nothing, and gets no answer."""

@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from malachi_model.reference import coordinating, producing, ranges, reading
-from malachi_model.reference.target.messages import Produce, Roll
+from malachi_model.reference.target.messages import Parts, Produce, Roll
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.commands import MergeRanges, SplitRange
 from malachi_model.spec.replies import Refusal
@@ -19,13 +19,13 @@ class Documented(Cluster):
     """One frontend of the documented protocol, which rolls and expires at once what is due."""
 
     def produce(self, records):
-        """Produce a batch, and return its placement."""
+        """Produce a batch, and return its placements."""
         front = self.fronts[0]
         self.fronts[0], reply = producing.produce(front, TOPIC, records, self._append, self.control)
         self.fence(0, 0)
-        self.record(0, 0)
-        (placement,) = reply.placements
-        return placement
+        while self.answers:
+            self.record(0, 0)
+        return set(reply.placements)
 
     def reshape(self, call, parents):
         """Close the heads of the parents, split or merge them, and return the reply."""
@@ -113,9 +113,16 @@ def play(documented, target, what, first, second, number):
     active = ranges.active_range_ids(documented.fronts[0], TOPIC)
     range_id, frontend = active[first % len(active)], ("f1", "f2")[second % 2]
     if what == "produce":
-        key = KEYS[first % len(KEYS)]
-        records = tuple(Record(key, b"%d.%d" % (number, each)) for each in range(1 + second % 3))
-        assert target.ask(Produce(TOPIC, records), frontend) == documented.produce(records)
+        keys = [
+            KEYS[(first + place * (second // 3)) % len(KEYS)] for place in range(1 + second % 3)
+        ]
+        records = tuple(Record(key, b"%d.%d" % (number, place)) for place, key in enumerate(keys))
+        # By a view from before a merge, a frontend would divide a batch that fits into one range.
+        if len(set(keys)) > 1:
+            target.tick(frontend)
+        result = target.ask(Produce(TOPIC, records), frontend)
+        placed = {part.result for part in result.parts} if isinstance(result, Parts) else {result}
+        assert placed == documented.produce(records)
     elif what == "roll":
         documented.roll_now(range_id)
         target.ask(Roll(range_id), frontend)

@@ -4,15 +4,12 @@ import pytest
 
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.placing import ranking
-from malachi_model.reference.target import coordinator
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.messages import (
-    CopyReport,
     Expire,
     Fence,
     Fenced,
-    Inventory,
     ListCopies,
     ListTopics,
     Moved,
@@ -22,12 +19,12 @@ from malachi_model.reference.target.messages import (
     Send,
     SendTail,
     Status,
-    View,
 )
 from malachi_model.reference.target.values import Disk, Policy
 from malachi_model.spec.commands import BindTopicPolicy, DeleteTopic, SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
+from tests.support.target_nodes import WHOLE, acts, informed, report
 from tests.support.target_values import (
     B1,
     B2,
@@ -40,7 +37,6 @@ from tests.support.target_values import (
     S1,
     SETTINGS,
     SIZE,
-    Node,
     after,
     sealed,
     to_all,
@@ -50,29 +46,6 @@ from tests.support.target_values import (
 OPEN, FENCED, DAMAGED, _ = Status
 B5, NEW_B3 = Disk("b5", 0), Disk("b3", 1)
 FENCES = to_all(Fence(HEAD))
-
-
-def report(end=12, status=FENCED, move=0):
-    return CopyReport(status, end, (end - HEAD.start) * SIZE, move)
-
-
-WHOLE = {B1: report(), B2: report(), B3: report()}
-
-
-def informed(view, reports=None, **settings):
-    """A coordinator with a view, and each disk's report of s0. None stands for no copy."""
-    node = Node(coordinator.step, Coordinator(replace(SETTINGS, **settings)))
-    if view is not None:
-        node.gets(View(None, view), "v1")
-    for disk, each in (reports or {}).items():
-        node.gets(Inventory(disk, Map() if each is None else Map({S0: each})), disk.broker)
-    return node
-
-
-def acts(node, *suspects, now=NOW):
-    """What a tick sends, beside its questions."""
-    sends = node.on(Tick(now, frozenset(suspects)))
-    return [each for each in sends if not isinstance(each.message, ListTopics | ListCopies)]
 
 
 def in_racks(racks, min_domains=None):
@@ -172,6 +145,18 @@ def test_each_longer_copy_fills_each_shorter_one_once_a_majority_is_fenced():
     ]
 
 
+def test_a_source_is_asked_again_only_when_it_has_grown():
+    """[TGT-19]"""
+    head = replace(HEAD, replicas=(B1, B2, B3, B4, B5))
+    node = informed(topic(head))
+    acts(node, "b1")
+    for disk, count in ((B2, 2), (B3, 1), (B4, 0)):
+        node.gets(Fenced(S0, disk, 10 + count, count * SIZE))
+
+    assert node.ignores(Fenced(S0, B3, 11, SIZE))
+    assert node.gets(Fenced(S0, B3, 12, 2 * SIZE)) == [Send("b3", SendTail(head, 10, "b4"))]
+
+
 def move_of(spares, *suspects, **settings):
     """The old and the new disk of the move that is made if each spare has a copy for it."""
     reports = WHOLE | dict.fromkeys(spares, report(move=1))
@@ -209,11 +194,26 @@ def test_a_hard_policy_allows_no_move_that_loses_a_required_domain(racks, min_do
 @pytest.mark.parametrize(
     ("held", "start"), [(None, 10), (report(11), 11), (report(10, DAMAGED), 10)]
 )
-def test_each_whole_copy_is_asked_to_fill_a_listed_one(held, start):
+def test_a_whole_copy_is_asked_to_fill_a_listed_one(held, start):
     """[TGT-49]"""
     node = informed(topic(sealed(12)), WHOLE | {B3: held})
 
-    assert acts(node) == to_all(SendTail(sealed(12), start, "b3"), (B1, B2))
+    assert acts(node) == [Send("b1", SendTail(sealed(12), start, "b3"))]
+
+
+def test_an_empty_tail_closes_a_primary_that_has_missed_its_fence():
+    """[TGT-49, TGT-52] It would remind its fenced followers at each tick."""
+    node = informed(topic(sealed(12)), WHOLE | {B1: report(13, OPEN)})
+
+    assert acts(node) == to_all(SendTail(sealed(12), 13, "b1"), (B2, B3))
+    assert acts(informed(topic(sealed(10)), dict.fromkeys(HEAD.replicas))) == []
+
+
+def test_an_unlisted_copy_is_the_source_if_no_listed_one_is_whole():
+    """[TGT-49]"""
+    node = informed(topic(sealed(12)), {B3: report(11), B4: report()})
+
+    assert acts(node) == [Send("b4", SendTail(sealed(12), 11, "b3"))]
 
 
 def test_a_damaged_copy_of_an_empty_segment_is_healed_too():
@@ -232,9 +232,7 @@ def test_a_new_disk_is_listed_only_with_a_whole_copy_for_this_move(held, start):
     sources = {B1: report(), B2: report()}
 
     sends = acts(informed(topic(segment), sources | {NEW_B3: held}))
-    assert [each for each in sends if not isinstance(each.message, Remove)] == to_all(
-        SendTail(segment, start, "b3"), (B1, B2)
-    )
+    assert {each.message for each in sends} == {SendTail(segment, start, "b3")}
 
     sends = acts(informed(topic(segment), sources | {NEW_B3: report(move=2)}))
     assert Send("v1", MoveReplica(S0, 1, B3, NEW_B3)) in sends
@@ -264,6 +262,15 @@ def test_the_oldest_sealed_segments_over_a_limit_expire(limits, last):
     assert acts(node) == ([] if last is None else [Send("v1", Expire(last))])
 
 
+def test_a_topic_whose_policy_is_undefined_keeps_its_records():
+    """[TGT-50]"""
+    default = Policy(retention=RetentionPolicy(max_bytes=0))
+    misspelt = topic(FIRST, commands=[BindTopicPolicy("t", "unknown")])
+
+    assert acts(informed(topic(FIRST), default_policy=default)) == [Send("v1", Expire(S0))]
+    assert acts(informed(misspelt, default_policy=default)) == []
+
+
 def test_no_segment_expires_before_an_earlier_one():
     """[TGT-50]"""
     policy = Policy(retention=RetentionPolicy(max_age_ms=500))
@@ -281,9 +288,36 @@ def test_the_segments_of_a_deleted_topic_expire_and_are_not_healed():
 def test_the_sweep_removes_what_has_expired_or_moved_away():
     """[TGT-51]"""
     moved = replace(sealed(12), moves=2)
+    confirmed = dict.fromkeys(moved.replicas, report(move=3))
 
     assert acts(informed(topic(SECOND), {B1: report()})) == [Send("b1", Remove(S0, None))]
-    assert acts(informed(topic(moved), WHOLE | {B4: report()})) == [Send("b4", Remove(S0, 2))]
+    assert acts(informed(topic(moved), confirmed | {B4: report()})) == [Send("b4", Remove(S0, 2))]
+
+
+@pytest.mark.parametrize(
+    "third",
+    [{}, {NEW_B3: None}, {B3: report(10, DAMAGED, move=2)}, {B3: report(move=1)}],
+    ids=["silent", "lost", "damaged", "older-than-the-move"],
+)
+def test_a_moved_copy_stays_until_each_listed_one_is_whole_after_the_move(third):
+    """[TGT-51]"""
+    reports = {B1: report(move=2), B2: report(move=2), B4: report()} | third
+
+    sends = acts(informed(topic(replace(sealed(12), moves=1)), reports))
+
+    assert not [each for each in sends if isinstance(each.message, Remove)]
+
+
+def test_empty_tails_renew_the_reports_only_while_a_moved_copy_waits():
+    """[TGT-49, TGT-51]"""
+    moved = replace(sealed(12), moves=1)
+    reports = {B1: report(move=2), B2: report(move=2), B3: report(move=1)}
+
+    assert acts(informed(topic(moved), reports)) == []
+    assert acts(informed(topic(moved), reports | {B4: report(move=2)})) == []
+    assert acts(informed(topic(moved), reports | {B4: report(move=1)})) == to_all(
+        SendTail(moved, 12, "b3"), (B1, B2)
+    )
 
 
 @pytest.mark.parametrize("view", [None, topic()], ids=["no-view", "older-view"])

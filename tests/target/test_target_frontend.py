@@ -2,7 +2,6 @@
 
 import pytest
 
-from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.frontend import Frontend
@@ -24,12 +23,12 @@ from malachi_model.reference.target.messages import (
     Moved,
     OpenSegment,
     Operate,
+    Place,
     Produce,
     Ranges,
     Read,
     RecordSeal,
     Request,
-    Response,
     Roll,
     Send,
     SendTail,
@@ -48,11 +47,11 @@ from malachi_model.spec.vocabulary import (
     Origin,
     Page,
     Placement,
-    Record,
     SegmentId,
     Skip,
     Source,
 )
+from tests.support.target_nodes import OF_LEFT, OF_RIGHT, SPLIT, consume, served, told, working_on
 from tests.support.target_values import (
     B1,
     B2,
@@ -79,22 +78,9 @@ from tests.support.target_values import (
 )
 
 BATCH = Produce("t", (RECORD, RECORD))
-SPLIT = (SplitRange(ROOT),)
 NEXT = after(sealed(12))
 FENCES = to_all(Fence(HEAD))
-FETCH = [Send("v1", Fetch(P, "t"))]
-KEYS = [bytes([byte]) for byte in range(32)]
-OF_LEFT = Record(next(key for key in KEYS if position_of(key, 16) < 8), b"left")
-OF_RIGHT = Record(next(key for key in KEYS if position_of(key, 16) >= 8), b"right")
-
-
-def working_on(operation, view=None, **settings):
-    """A frontend that has taken the request P, and perhaps got a view for it."""
-    node = Node(frontend.step, Frontend(replace(SETTINGS, **settings)))
-    node.gets(Request(P, operation))
-    if view is not None:
-        node.gets(View(P, view))
-    return node
+FETCH = [Send("v1", Fetch(P, "t", S0))]
 
 
 def opening(*suspects, request=P):
@@ -103,18 +89,6 @@ def opening(*suspects, request=P):
 
 def appending(head, request=P):
     return [Send("b1", Append(request, head, BATCH.records))]
-
-
-def told(result):
-    return [Send("p", Response(P, result))]
-
-
-def consume(offset=10, range_id=ROOT):
-    return Consume(range_id, Cursor(0, offset), 5)
-
-
-def served(*records, start=10):
-    return Served(P, S0, Span(start, records, (R,) * len(records)))
 
 
 def test_a_request_is_taken_once_also_after_its_answer():
@@ -144,7 +118,6 @@ def test_only_a_produce_uses_and_leaves_a_view_and_only_until_the_tick():
     ("operation", "refusal"),
     [
         (Produce("t", ()), "invalid_argument"),
-        (Produce("t", (OF_LEFT, OF_RIGHT)), "invalid_argument"),
         (Consume(ROOT, START, 0), "invalid_argument"),
         (Consume(ROOT, Cursor(0, -1), 1), "invalid_argument"),
         (Commit("g", ROOT, Cursor(-1, 0)), "invalid_argument"),
@@ -169,7 +142,7 @@ def test_wrong_arguments_are_refused_without_a_question(operation, refusal):
         (Consume(ROOT, Cursor(0, 0), 1), Fetch),
         (Roll(ROOT), Fetch),
         (CreateTopic("t", 4), Fetch),
-        (Commit("g", ROOT, Cursor(0, 0)), Forward),
+        (Commit("g", ROOT, Cursor(0, 0)), Fetch),
         (GetCommitted("g", ROOT), Forward),
         (AddVnode("v2"), Forward),
     ],
@@ -282,6 +255,20 @@ def test_a_fence_counts_for_each_job_that_closes_the_head():
     ]
 
 
+def test_many_jobs_ask_for_one_write_back_in_each_tick():
+    """[TGT-19]"""
+    node = working_on(Describe("t"))
+    for request in (Q, R):
+        node.gets(Request(request, Roll(ROOT)))
+        node.gets(View(request, topic(HEAD)))
+    reports = [Fenced(S0, B1, 12, 2 * SIZE), Fenced(S0, B2, 10, 0)] * 3
+
+    for _ in range(2):
+        sends = [send for fenced in reports for send in node.gets(fenced)]
+        assert sends == [Send("b1", SendTail(HEAD, 10, "b2"))]
+        node.on(Tick(NOW))
+
+
 def test_the_ends_of_one_head_do_not_count_for_the_next():
     """[TGT-18]"""
     other = replace(HEAD, id=SegmentId(LEFT, 0))
@@ -318,12 +305,11 @@ def test_a_consume_passes_an_ancestor_and_keeps_its_skip_for_the_page():
     assert node.gets(Served(P, head.id, Span(0))) == told(Page((), Cursor(1, 0), (skip,)))
 
 
-@pytest.mark.parametrize("cursor", [Cursor(0, 12), Cursor(1, 0)])
-def test_a_cursor_at_the_edge_or_past_the_last_source_stays(cursor):
+def test_a_cursor_at_the_edge_stays():
     """[TGT-40]"""
-    node = working_on(Consume(ROOT, cursor, 5))
+    node = working_on(consume(12))
 
-    assert node.gets(View(P, topic(sealed(12)))) == told(Page((), cursor))
+    assert node.gets(View(P, topic(sealed(12)))) == told(Page((), Cursor(0, 12)))
 
 
 @pytest.mark.parametrize("operation", [consume(range_id=LEFT), Roll(LEFT)])
@@ -364,6 +350,18 @@ def test_a_consume_reads_on_after_records_of_the_other_half():
 
     assert node.gets(served(OF_RIGHT)) == to_all(Read(P, sealed(13), 11, 5))
     assert node.ignores(served(OF_RIGHT))
+
+
+def test_a_consume_times_out_only_when_its_cursor_has_stopped():
+    """[TGT-42, TGT-45]"""
+    node = working_on(consume(10, LEFT), topic(sealed(20), commands=SPLIT), timeout=2)
+
+    for offset in range(10, 15):
+        node.gets(served(OF_RIGHT, start=offset))
+        place = Place(LEFT, Cursor(0, offset + 1))
+        assert node.on(Tick(NOW)) == [Send("v1", Fetch(P, "t", place=place))]
+
+    assert node.on(Tick(NOW)) == told(Unavailable())
 
 
 def test_a_late_read_of_an_ancestor_does_not_count_for_the_next_source():

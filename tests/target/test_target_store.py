@@ -17,6 +17,9 @@ from malachi_model.reference.target.messages import (
     Inventory,
     ListCopies,
     Locate,
+    PastEnd,
+    Present,
+    Probe,
     Read,
     Remove,
     Replicate,
@@ -28,17 +31,20 @@ from malachi_model.reference.target.messages import (
     Tail,
 )
 from malachi_model.reference.target.store import Copy, Store
-from malachi_model.reference.target.values import Disk
+from malachi_model.reference.target.values import Disk, RequestId
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import SegmentId
 from tests.support.target_values import (
     B1,
     B2,
     B3,
     B4,
     HEAD,
+    LEFT,
     NOW,
     RECORD,
+    ROOT,
     S0,
     S1,
     S2,
@@ -48,6 +54,7 @@ from tests.support.target_values import (
     P,
     Q,
     R,
+    after,
     sealed,
     span,
     to_all,
@@ -103,7 +110,7 @@ def test_a_primary_appends_batches_at_its_end_and_a_repeated_one_once():
         node.gets(message)
 
     assert node.state.copies[S0] == copy(P, Q, Q)
-    assert node.gets(Holds(HEAD, B2, 12)) == to_frontend(Stored(P, S0, 10))
+    assert node.gets(Holds(HEAD, B2, 12))[1:] == to_frontend(Stored(P, S0, 10))
     assert node.gets(Holds(HEAD, B2, 13)) == to_frontend(Stored(Q, S0, 11))
 
 
@@ -143,7 +150,7 @@ def test_a_full_copy_refuses_a_batch_after_the_batches_before_it():
     node.gets(append(P))
     node.gets(append(Q))
 
-    assert node.gets(append(R)) == to_all(Replicate(HEAD, span(P, Q)), (B2, B3))
+    assert node.gets(append(R)) == []
     assert node.gets(Holds(HEAD, B3, 12)) == to_frontend(
         Stored(P, S0, 10), Stored(Q, S0, 11), Absent(R, S0)
     )
@@ -155,11 +162,56 @@ def test_each_follower_is_sent_what_it_has_not_confirmed():
     node.gets(append(P))
     node.gets(Holds(HEAD, B2, 11))
 
-    assert node.gets(append(P))[:-1] == [Send("b3", Replicate(HEAD, span(P)))]
-    assert node.gets(append(Q)) == [
-        Send("b2", Replicate(HEAD, span(Q, start=11))),
-        Send("b3", Replicate(HEAD, span(P, Q))),
-    ]
+    assert node.gets(append(Q)) == [Send("b2", Replicate(HEAD, span(Q, start=11)))]
+    assert node.gets(append(R)) == []
+    assert node.gets(Holds(HEAD, B3, 11)) == [Send("b3", Replicate(HEAD, span(Q, R, start=11)))]
+
+
+def test_a_dead_follower_is_sent_one_batch_however_many_follow():
+    """[TGT-6, TGT-52]"""
+    node, sends = on_disk(B1), []
+
+    for number in range(1, 21):
+        sends += node.gets(append(RequestId("p", number)))
+        sends += node.on(Tick(NOW))
+        sends += node.gets(Holds(HEAD, B2, HEAD.start + number))
+
+    assert sum(len(message.span.records) for to, message in sends if to == "b2") == 20
+    assert sum(len(message.span.records) for to, message in sends if to == "b3") == 1
+
+
+def test_a_tick_reminds_only_the_followers_that_owe_a_confirmation():
+    """[TGT-52]"""
+    node = on_disk(B1)
+    node.gets(append(P))
+    assert node.on(Tick(NOW)) == to_all(Replicate(HEAD, span()), (B2, B3))
+
+    node.gets(Holds(HEAD, B2, 11))
+    assert node.on(Tick(NOW)) == [Send("b3", Replicate(HEAD, span()))]
+
+    node.gets(Holds(HEAD, B3, 11))
+    assert node.on(Tick(NOW)) == []
+
+
+def test_the_reminders_end_with_a_tail_of_the_sealed_segment():
+    """[TGT-12, TGT-52]"""
+    node = on_disk(B1)
+    node.gets(append(P))
+
+    assert node.gets(Tail(sealed(10), span(start=11), "c1")) == to_frontend(Closed(P, S0))
+    assert node.on(Tick(NOW)) == []
+
+
+def test_lost_records_are_sent_again_once_for_each_reminder():
+    """[TGT-52]"""
+    node, short = on_disk(B1), Holds(HEAD, B2, 10)
+    node.gets(append(P))
+    assert node.gets(short) == []
+
+    node.on(Tick(NOW))
+
+    assert node.gets(short) == [Send("b2", Replicate(HEAD, span(P)))]
+    assert node.gets(short) == []
 
 
 def test_a_follower_adds_what_it_lacks_and_confirms_its_end():
@@ -278,7 +330,7 @@ def test_healing_leaves_no_gap():
     assert on_disk(B4, copy(status=DAMAGED)).ignores(Tail(sealed(12), span(Q, start=11), "c1"))
 
 
-@pytest.mark.parametrize(("moves", "is_removed"), [(1, False), (2, True), (3, True), (None, True)])
+@pytest.mark.parametrize(("moves", "is_removed"), [(1, False), (2, True), (3, True)])
 def test_an_order_to_remove_is_obeyed_unless_it_is_older_than_the_copy(moves, is_removed):
     """[TGT-13]"""
     held = copy(P, status=FENCED, move=2)
@@ -286,6 +338,30 @@ def test_an_order_to_remove_is_obeyed_unless_it_is_older_than_the_copy(moves, is
 
     assert node.gets(Remove(S0, moves)) == []
     assert node.state.copies[S0] == (copy(status=REMOVED, move=2) if is_removed else held)
+
+
+def test_one_number_replaces_all_expired_copies_of_a_range_and_never_falls():
+    """[TGT-53]"""
+    kept = {S2: copy(Q), SegmentId(LEFT, 0): copy(R)}
+    node = Node(store.step, Store(SETTINGS, B1, Map({S1: copy(status=REMOVED)} | kept)))
+    node.gets(append(P))
+
+    assert node.gets(Remove(S1, None), "c1") == to_frontend(Closed(P, S0))
+    assert node.state == Store(SETTINGS, B1, Map(kept), expired=Map({ROOT: 2}))
+    assert node.ignores(Remove(S0, None), "c1")
+
+
+def test_no_late_message_revives_an_expired_copy_also_after_a_restart():
+    """[TGT-12, TGT-53]"""
+    node = on_disk(B1)
+    node.gets(Remove(S0, None), "c1")
+    node.restarts()
+
+    assert node.gets(append(P)) == to_frontend(Closed(P, S0))
+    assert node.ignores(Replicate(HEAD, span(P)))
+    assert node.ignores(Fence(HEAD))
+    assert node.ignores(Tail(sealed(11), span(P), "c1"))
+    assert not node.ignores(Fence(after(sealed(11))))
 
 
 def test_damage_leaves_a_marker_and_dismisses_those_who_wait():
@@ -307,6 +383,16 @@ def test_a_primary_serves_only_what_a_majority_has():
 
     node.gets(Holds(HEAD, B3, 11))
     assert node.gets(Read(R, HEAD, 10, 5)) == to_frontend(Served(R, S0, span(P)))
+
+
+def test_a_read_beyond_what_is_acknowledged_is_past_the_end():
+    """[TGT-62]"""
+    node = on_disk(B1)
+    node.gets(append(P))
+    assert node.gets(Read(R, HEAD, 11, 5)) == to_frontend(PastEnd(R, S0))
+
+    node.gets(Holds(HEAD, B2, 11))
+    assert node.gets(Read(R, HEAD, 11, 5)) == to_frontend(Served(R, S0, span(start=11)))
 
 
 def test_a_sealed_segment_is_served_up_to_the_seal_and_the_budget():
@@ -348,6 +434,7 @@ def test_an_inventory_has_every_copy_that_is_not_removed():
 
     reports = Map({S0: CopyReport(FENCED, 11, SIZE, 2), S1: CopyReport(DAMAGED, 10, 0, 0)})
     assert node.gets(ListCopies(), "c1") == [Send("c1", Inventory(B2, reports))]
+    assert node.gets(ListCopies(P)) == to_frontend(Inventory(B2, reports, P))
 
 
 def test_a_store_corrects_a_vnode_that_knows_another_disk():
@@ -356,3 +443,11 @@ def test_a_store_corrects_a_vnode_that_knows_another_disk():
 
     assert on_disk(B1).ignores(CheckDisk(B1), "v1")
     assert on_disk(new).gets(CheckDisk(B1), "v1") == [Send("v1", Formatted(B1, new))]
+
+
+def test_only_the_very_disk_answers_a_probe():
+    """[TGT-55]"""
+    new = Disk("b1", 1)
+
+    assert on_disk(B1).gets(Probe(B1, 7), "v1") == [Send("v1", Present(B1, 7))]
+    assert on_disk(new).gets(Probe(B1, 7), "v1") == [Send("v1", Formatted(B1, new))]

@@ -4,7 +4,6 @@ import pytest
 
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.placing import ranking
-from malachi_model.reference.target import vnode
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.messages import (
     AddVnode,
@@ -23,9 +22,9 @@ from malachi_model.reference.target.messages import (
     ListTopics,
     Moved,
     MoveReplica,
-    OpenSegment,
     Operate,
     RecordSeal,
+    RetireBroker,
     Send,
     View,
 )
@@ -51,6 +50,7 @@ from malachi_model.spec.replies import (
 )
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor, RangeId
+from tests.support.target_nodes import BOTH, answer, listed, listing, open_segment, opened
 from tests.support.target_values import (
     B1,
     B2,
@@ -66,7 +66,6 @@ from tests.support.target_values import (
     S2,
     SETTINGS,
     SIZE,
-    Node,
     P,
     Q,
     R,
@@ -76,29 +75,8 @@ from tests.support.target_values import (
     with_log,
 )
 
-BOTH = frozenset({"v1", "v2"})
 P2 = RequestId("p", 2)
 RANKED = ranking(S0, ("b1", "b2", "b3", "b4"))
-
-
-def listing(view=None, name="v1", **settings):
-    state = vnode.first_state(replace(SETTINGS, **settings), name)
-    entries = Map() if view is None else Map(t=Entry(view))
-    return Node(vnode.step, replace(state, entries=entries))
-
-
-def listed(node):
-    return node.state.entries["t"].topic
-
-
-def answer(node, message):
-    (send,) = node.gets(message)
-    assert send.to == "f1"
-    return send.message
-
-
-def open_segment(*suspects):
-    return OpenSegment(P, "t", b"k", frozenset(suspects))
 
 
 def test_a_name_belongs_to_the_first_token_at_or_after_its_hash():
@@ -146,7 +124,7 @@ def test_a_fetch_gets_the_topic_or_an_empty_view_and_stores_nothing():
 
 def test_a_coordinator_gets_each_topic_and_the_ring_if_it_lacks_a_vnode():
     """[TGT-21]"""
-    node = listing(topic(), "v2", first_ring=BOTH)
+    node = listing(topic(), "v2", first_ring=BOTH, grace=0)
     view = Send("c1", View(None, topic()))
 
     assert node.gets(ListTopics(BOTH), "c1") == [view]
@@ -160,11 +138,11 @@ def test_a_head_opens_at_the_edge_with_the_next_id(log):
     """[TGT-22]"""
     node = listing(with_log(topic(), log))
 
-    view = answer(node, open_segment())
+    view = opened(node)
 
     disks = tuple(Disk(broker, 0) for broker in ranking(S1, ("b1", "b2", "b3")))
-    opened = Log(log.start, (*log.segments, Segment(S1, 12, disks, NOW)), 2)
-    assert view == View(P, with_log(topic(), opened)) == View(P, listed(node))
+    longer = Log(log.start, (*log.segments, Segment(S1, 12, disks, NOW)), 2)
+    assert view == View(P, with_log(topic(), longer)) == View(P, listed(node))
 
 
 @pytest.mark.parametrize("commands", [(), (SplitRange(ROOT),)], ids=["own", "ancestor"])
@@ -188,7 +166,7 @@ def placed(*suspects, racks="abcd", policy=SETTINGS.default_policy):
     attributes = Map((name, Map(rack=rack)) for name, rack in zip(RANKED, racks, strict=True))
     disks = (B1, B2, B3, B4)
     node = listing(topic(), first_disks=disks, attributes=attributes, default_policy=policy)
-    reply = answer(node, open_segment(*(RANKED[place] for place in suspects)))
+    reply = opened(node, *(RANKED[place] for place in suspects))
     if isinstance(reply, Decided):
         return reply.result
     return [RANKED.index(disk.broker) for disk in reply.topic.logs[ROOT].head.replicas]
@@ -220,7 +198,7 @@ def test_a_vnode_replaces_only_the_disk_that_it_knows():
 
     assert node.ignores(Formatted(B1, second), "b1")
     assert node.on(Tick(NOW)) == [Send(it.broker, CheckDisk(it)) for it in (third, B2, B3)]
-    assert third in answer(node, open_segment()).topic.logs[ROOT].head.replicas
+    assert third in opened(node).topic.logs[ROOT].head.replicas
 
 
 def test_the_seal_of_an_empty_head_makes_a_vnode_check_its_primary_once():
@@ -229,6 +207,14 @@ def test_the_seal_of_an_empty_head_makes_a_vnode_check_its_primary_once():
 
     assert node.gets(empty, "c1") == [Send("b1", CheckDisk(B1))]
     assert node.ignores(empty, "c1")
+
+
+def test_a_disk_that_a_coordinator_reports_is_checked_and_not_believed():
+    """[TGT-24]"""
+    node, reported = listing(), frozenset({Disk("b1", 1), B2, B4})
+
+    assert node.gets(ListTopics(BOTH, new_disks=reported), "c1") == [Send("b1", CheckDisk(B1))]
+    assert node.state.disks["b1"] == B1
 
 
 def test_the_first_seal_counts():
@@ -242,12 +228,24 @@ def test_the_first_seal_counts():
 
 def test_a_move_takes_the_place_of_the_old_disk_once():
     """[TGT-26]"""
-    node = listing(topic(sealed(12)))
+    node = listing(topic(sealed(12)), first_disks=(B1, B2, B3, B4))
 
     assert node.gets(MoveReplica(S0, 0, B2, B4), "c1") == []
     assert listed(node) == topic(replace(sealed(12), replicas=(B1, B4, B3), moves=1))
     assert node.ignores(MoveReplica(S0, 0, B3, B2), "c1")
     assert node.ignores(MoveReplica(S1, 0, B3, B2), "c1")
+
+
+def test_a_move_lists_no_disk_that_is_unknown_lost_or_retired():
+    """[TGT-26]"""
+    node, new = listing(topic(sealed(12)), first_disks=(B1, B2, B3, B4)), Disk("b4", 1)
+    assert node.ignores(MoveReplica(S0, 0, B2, new), "c1")
+
+    node.gets(Formatted(B4, new), "b4")
+    assert node.ignores(MoveReplica(S0, 0, B2, B4), "c1")
+
+    node.gets(Forward(P, RetireBroker("b4")))
+    assert node.ignores(MoveReplica(S0, 0, B2, new), "c1")
 
 
 def test_an_expiry_takes_the_earlier_segments_along_and_keeps_the_edge():
@@ -415,7 +413,17 @@ def test_a_new_vnode_serves_after_its_first_handover_and_stores_no_second():
     assert (listed(node), node.state.disks) == (topic(sealed(10)), Map(b1=B1))
 
 
-@pytest.mark.parametrize("wrong", [{"replicas": 0}, {"replicas": 4}, {"tokens": Map(v1=0, v2=0)}])
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"replicas": 0},
+        {"replicas": 4},
+        {"tokens": Map(v1=0, v2=0)},
+        {"grace": -1},
+        {"healing_window": 0},
+        {"healing_patience": 0},
+    ],
+)
 def test_a_cluster_is_not_formed_with_impossible_settings(wrong):
-    with pytest.raises(ValueError, match=r"replicas|token"):
+    with pytest.raises(ValueError, match=r"replicas|token|grace|healing"):
         type(SETTINGS)(SETTINGS.first_disks, **wrong)
