@@ -1,5 +1,5 @@
 """The seeded defects of the target protocol: roles that lack one guard.
 
-`seeding` says what a defect is, and `catalogue` lists all. `arrangements` has the runs that show
-them. The other modules have the mistakes of one role each.
+`seeding` says what a defect is, and `catalogue` lists all. The three modules of arrangements have
+the runs that show them. The other modules have the mistakes of one role each.
 """

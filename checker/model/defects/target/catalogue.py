@@ -8,7 +8,7 @@ from malachi_model.checker.model.defects.target import (  # noqa: F401 # what th
 )
 from malachi_model.checker.model.defects.target.seeding import SEEDED, TargetDefect
 
-TARGET_DEFECTS: tuple[TargetDefect, ...] = tuple(sorted(SEEDED, key=lambda defect: defect.name))
+TARGET_DEFECTS: tuple[TargetDefect, ...] = tuple(sorted(SEEDED, key=lambda it: int(it.name[1:])))
 
 
 def target_defect_named(name: str) -> TargetDefect | None:

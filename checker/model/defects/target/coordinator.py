@@ -1,8 +1,10 @@
 """Defects of the coordinator."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
+from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
@@ -11,6 +13,7 @@ from malachi_model.checker.model.defects.target.seeding import (
 )
 from malachi_model.checker.model.network import copy_invariants as copies
 from malachi_model.checker.model.network import listing_invariants as listings
+from malachi_model.checker.model.network import operator_invariants as operators
 from malachi_model.checker.model.network import service_invariants as service
 from malachi_model.reference.target import closing, coordinator
 from malachi_model.reference.target import messages as m
@@ -28,6 +31,10 @@ def _seal_at(node: Coordinator, fenced: m.Fenced) -> Stepped:
     seal = m.RecordSeal(None, fenced.segment_id, fenced.end, fenced.size)
     closings = node.closings.delete(fenced.segment_id)
     return replace(node, closings=closings), (routed(node.settings, node.ring, seal),)
+
+
+def _lists(segment: Segment, broker: str) -> bool:
+    return any(disk.broker == broker for disk in segment.replicas)
 
 
 # Heads.
@@ -90,6 +97,30 @@ def healing_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.SendTail))
 
 
+@seeded(111, Tick, operator_runs.move_from_the_last_copy, service.healing_finishes)
+def unlisted_copy_is_no_source(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-49] A coordinator heals only from listed copies, even if none of them is whole."""
+    after, sends = coordinator.step(node, event)
+    return after, tuple(
+        m.Send(to, message)
+        for to, message in sends
+        if not isinstance(message, m.SendTail) or _lists(message.segment, to)
+    )
+
+
+@seeded(112, m.Members, operator_runs.replaced_broker, service.a_retired_broker_is_drained)
+def retired_broker_keeps_its_copies(node: Coordinator, event: Delivery[m.Members]) -> Stepped:
+    """[TGT-48] A coordinator learns which brokers have joined, but not which are retired."""
+    everyone = replace(event.message.membership, retired=frozenset())
+    return coordinator.step(node, replace(event, message=m.Members(everyone)))
+
+
+@seeded(113, Tick, runs.move_without_its_records, service.healing_finishes)
+def lost_transfer_is_not_repeated(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-65] A coordinator waits for ever for a copy that it has asked for once."""
+    return misconfigured(coordinator.step, node, event, {"healing_patience": 1 << 30})
+
+
 # Retention and the sweep.
 
 
@@ -135,3 +166,58 @@ def moved_copy_is_not_swept(node: Coordinator, event: Tick) -> Stepped:
         return isinstance(message, m.Remove) and message.moves is not None
 
     return without(coordinator.step(node, event), is_of_a_move)
+
+
+def _sweeping(node: Coordinator, event: Tick, is_safe: Callable[[Segment], bool]) -> Stepped:
+    """Take a tick that also removes the moved copies of each segment that seems safe."""
+    after, sends = coordinator.step(node, event)
+    removals = []
+    for broker, inventory in sorted(node.inventories.items()):
+        for segment_id in sorted(inventory.copies):
+            topic = node.views.get(segment_id.range_id.topic)
+            segment = None if topic is None else topic.segment(segment_id)
+            if segment and coordinator.is_leftover(inventory, segment) and is_safe(segment):
+                removals.append(m.Send(broker, m.Remove(segment_id, segment.moves)))
+    return after, (*sends, *(each for each in removals if each not in sends))
+
+
+@seeded(114, Tick, operator_runs.move_from_the_last_copy, operators.no_needed_copy_is_removed)
+def sweep_removes_the_last_copy(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-51] The sweep deletes a moved copy without looking at the listed ones."""
+    return _sweeping(node, event, lambda _segment: True)
+
+
+@seeded(115, Tick, operator_runs.sweep_with_old_reports, operators.no_needed_copy_is_removed)
+def sweep_trusts_old_reports(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-51] The sweep deletes a moved copy if the listed ones were whole before the move."""
+
+    def was_whole(segment: Segment) -> bool:
+        # Each report is newer than a move with this number.
+        return coordinator.is_safe_without_leftovers(node, replace(segment, moves=-1))
+
+    return _sweeping(node, event, was_whole)
+
+
+@seeded(116, Tick, runs.move_beside_a_short_copy, service.no_orphan_stays_on_a_disk)
+def reports_are_not_renewed(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-49] A coordinator has no listed copy confirmed after a move, so the sweep waits."""
+
+    def is_a_confirmation(message: m.Message) -> bool:
+        if not isinstance(message, m.SendTail) or (seal := message.segment.seal) is None:
+            return False
+        is_empty = message.segment.start < seal.end <= message.start
+        return is_empty and _lists(message.segment, message.to)
+
+    return without(coordinator.step(node, event), is_a_confirmation)
+
+
+@seeded(117, Tick, operator_runs.undefined_policy, listings.no_record_expires_before_its_time)
+def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-50] A topic whose policy is not defined gets the retention of the default policy."""
+    policies = Map(
+        (listed.policy, node.settings.policy_of(topic))
+        for topic in node.views.values()
+        for listed in topic.metadata.topics.values()
+        if listed.policy is not None
+    )
+    return misconfigured(coordinator.step, node, event, {"policies": policies})

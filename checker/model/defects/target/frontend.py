@@ -1,29 +1,34 @@
 """Defects of the frontend."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
+from malachi_model.checker.model.defects.target import client_arrangements as client_runs
+from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     seeder,
     with_logs,
+    with_messages,
 )
 from malachi_model.checker.model.network import answer_invariants as answers
 from malachi_model.checker.model.network import copy_invariants as copies
+from malachi_model.checker.model.network import operator_invariants as operators
 from malachi_model.checker.model.network import service_invariants as service
-from malachi_model.reference.target import frontend
+from malachi_model.reference.target import consuming, frontend
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.frontend import Frontend, Stepped
-from malachi_model.reference.target.jobs import Job
+from malachi_model.reference.target.jobs import Job, Wait
 from malachi_model.reference.target.values import Log, Topic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
-from malachi_model.spec.vocabulary import Page, RangeId
+from malachi_model.spec.vocabulary import Cursor, Offset, Page, RangeId
 
 seeded = seeder("frontend")
 
 
-def _job_of(node: Frontend, reply: m.View | m.Decided | m.Absent, kind: type) -> Job | None:
+def _job_of(node: Frontend, reply: frontend.Reply, kind: type) -> Job | None:
     """Return the job that a reply is for, if its operation is of this kind."""
     job = None if reply.request is None else node.jobs.get(reply.request)
     return job if job is not None and isinstance(job.operation, kind) else None
@@ -32,6 +37,15 @@ def _job_of(node: Frontend, reply: m.View | m.Decided | m.Absent, kind: type) ->
 def _seeing(node: Frontend, event: Delivery[m.View], topic: Topic) -> Stepped:
     """Take a step as if a view had shown this topic."""
     return frontend.step(node, replace(event, message=replace(event.message, topic=topic)))
+
+
+def _with_job(node: Frontend, job: Job) -> Frontend:
+    return replace(node, jobs=node.jobs.set(job.request, job))
+
+
+def _with_results(stepped: Stepped, change: Callable[[m.Result], m.Result]) -> Stepped:
+    """Return a step in which each answer to a client is changed."""
+    return with_messages(stepped, m.Response, lambda it: replace(it, result=change(it.result)))
 
 
 # Requests.
@@ -214,3 +228,263 @@ def consume_begins_again_at_each_tick(node: Frontend, event: Tick) -> Stepped:
     """[TGT-42] At a tick, a consume forgets the records that its cursor has passed."""
     jobs = Map((request, replace(job, page=None)) for request, job in node.jobs.items())
     return frontend.step(replace(node, jobs=jobs), event)
+
+
+@seeded(92, m.Served, client_runs.quiet_half, service.repeated_consumes_make_progress)
+def consume_times_out_despite_progress(node: Frontend, event: Delivery[m.Served]) -> Stepped | None:
+    """[TGT-42] The timeout of a consume also counts the ticks in which its cursor has moved."""
+    job = _job_of(node, event.message, m.Consume)
+    after, sends = frontend.step(node, event)
+    if job is None or job.request not in after.jobs:
+        return None
+    return _with_job(after, replace(after.jobs[job.request], ticks=job.ticks)), sends
+
+
+@seeded(
+    93,
+    m.Served,
+    client_runs.read_into_an_omitted_segment,
+    answers.a_page_has_what_its_cursor_passes,
+)
+def omitted_segment_is_passed(node: Frontend, event: Delivery[m.Served]) -> Stepped | None:
+    """[TGT-40] A consume takes a gap in a brief view for the end of the sealed segments."""
+    after, sends = frontend.step(node, event)
+    job = _job_of(after, event.message, m.Consume)
+    if job is None or job.page is None or job.view is None:
+        return None
+    for _, message in sends:
+        if isinstance(message, m.Fetch) and message.place is not None:
+            range_id, index = message.place.range_id, message.place.cursor.source
+            edge = job.view.logs[job.view.sources_of(range_id)[index]].edge
+            passed = replace(job, page=replace(job.page, cursor=Cursor(index, Offset(edge))))
+            return frontend.use_view(after, passed, job.view)
+    return None
+
+
+# The end of a range.
+
+
+@seeded(94, m.View, client_runs.cursor_beyond_the_end, answers.a_cursor_beyond_the_end_is_refused)
+def wild_cursor_is_caught_up(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-62] A consume gets an empty page where a view shows its cursor to be beyond the end."""
+    job = _job_of(node, event.message, m.Consume)
+    if job is None:
+        return None
+    assert isinstance(job.operation, m.Consume)
+    empty = Page((), job.operation.cursor)
+    stepped = frontend.step(node, event)
+    return _with_results(stepped, lambda it: empty if it == consuming.BEYOND_THE_END else it)
+
+
+@seeded(95, m.View, client_runs.cursor_beyond_the_end, answers.a_cursor_beyond_the_end_is_refused)
+def wild_cursor_is_committed(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-62] A frontend passes a commit on without checking its cursor."""
+    job = _job_of(node, event.message, m.Commit)
+    if job is None or job.is_checked:
+        return None
+    unchecked = _with_job(node, replace(job, is_checked=True))
+    return frontend.hear_reply(unchecked, m.Moved(job.request, node.joined))
+
+
+@seeded(
+    96,
+    m.View,
+    client_runs.consume_with_an_overtaken_view,
+    answers.a_cursor_beyond_the_end_is_refused,
+)
+def late_view_refuses_a_consume(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-62] An old view refuses a cursor that the frontend itself has moved by a newer one."""
+    job = _job_of(node, event.message, m.Consume)
+    if job is None or job.page is None:
+        return None
+    assert isinstance(job.operation, m.Consume)
+    as_asked = replace(job, operation=replace(job.operation, cursor=job.page.cursor))
+    after, sends = frontend.step(_with_job(node, as_asked), event)
+    refusal = m.Send(job.request.client, m.Response(job.request, consuming.BEYOND_THE_END))
+    return (after, sends) if refusal in sends else None
+
+
+@seeded(
+    97, m.View, client_runs.commit_with_an_overtaken_view, answers.a_refused_request_has_no_effect
+)
+def late_view_refuses_a_commit(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-62] A frontend checks a commit again that it has passed on to the vnode."""
+    job = _job_of(node, event.message, m.Commit)
+    if job is None:
+        return None
+    return frontend.step(_with_job(node, replace(job, is_checked=False)), event)
+
+
+@seeded(
+    98,
+    m.View | m.Served,
+    client_runs.end_of_a_merged_range,
+    answers.a_last_page_ends_a_retired_range,
+)
+def retired_range_seems_idle(node: Frontend, event: Delivery[m.View | m.Served]) -> Stepped:
+    """[TGT-63] At the end of a retired range, a consumer gets an ordinary empty page."""
+
+    def ordinary(result: m.Result) -> m.Result:
+        return Page((), result.cursor, result.skips) if isinstance(result, m.LastPage) else result
+
+    return _with_results(frontend.step(node, event), ordinary)
+
+
+# Batches with many keys.
+
+
+def _would_divide(job: Job, view: Topic) -> bool:
+    """Whether the keys of a job's batch fall into several ranges."""
+    assert isinstance(job.operation, m.Produce)
+    return len({view.range_for(record.key) for record in job.operation.records}) > 1
+
+
+@seeded(
+    99, m.View, client_runs.batch_for_two_ranges, answers.a_producer_is_told_where_its_records_are
+)
+def batch_follows_its_first_key(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-61] A frontend sends a whole batch to the range of its first key."""
+    job = _job_of(node, event.message, m.Produce)
+    if job is None or not _would_divide(job, event.message.topic):
+        return None
+    wait = frontend.proceed(node, job, event.message.topic)
+    if not isinstance(wait, Wait) or wait.to_vnode is not None:
+        return None
+    return _with_job(node, wait.job), wait.to_stores
+
+
+@seeded(
+    100,
+    m.View,
+    client_runs.split_before_the_answer,
+    answers.a_producer_is_told_where_its_records_are,
+)
+def sent_batch_is_divided(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
+    """[TGT-61] A frontend divides a batch although a segment may have all of it."""
+    job = _job_of(node, event.message, m.Produce)
+    if job is None or not _would_divide(job, event.message.topic):
+        return None
+    return frontend.step(_with_job(node, replace(job, segment=None)), event)
+
+
+@seeded(
+    101, m.Stored, client_runs.batch_for_two_ranges, answers.each_record_of_a_batch_is_in_one_part
+)
+def first_part_ends_a_batch(node: Frontend, event: Delivery[m.Stored]) -> Stepped | None:
+    """[TGT-61] A frontend answers a divided batch as soon as one part is stored."""
+    job = _job_of(node, event.message, m.Produce)
+    if job is None or job.batch is None:
+        return None
+    others = Map(pair for pair in node.jobs.items() if pair[1].batch != job.batch)
+    return frontend.step(_with_job(replace(node, jobs=others), job), event)
+
+
+# Health.
+
+
+def _overlooking(reason: m.Reason, stepped: Stepped) -> Stepped:
+    """Return a step whose answers on health lack the obstacles of one kind."""
+
+    def hopeful(result: m.Result) -> m.Result:
+        if not isinstance(result, m.Health):
+            return result
+        return m.Health(tuple(each for each in result.obstacles if each.reason is not reason))
+
+    return _with_results(stepped, hopeful)
+
+
+@seeded(
+    102,
+    m.Inventory | Tick,
+    operator_runs.health_with_a_dead_broker,
+    operators.no_lost_disk_is_listed_after_a_yes,
+)
+def health_ignores_a_silent_node(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a node has not answered."""
+    return _overlooking(m.Reason.SILENT, frontend.step(node, event))
+
+
+@seeded(
+    103,
+    m.Inventory | Tick,
+    operator_runs.health_with_an_unknown_disk,
+    operators.no_lost_disk_is_listed_after_a_yes,
+)
+def health_ignores_a_stale_vnode(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a vnode has missed a new disk or a retirement."""
+    return _overlooking(m.Reason.BEHIND, frontend.step(node, event))
+
+
+@seeded(
+    104, m.Inventory | Tick, operator_runs.replaced_broker, operators.an_answer_on_health_is_true
+)
+def health_ignores_a_retired_broker(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a segment lists a retired broker."""
+    return _overlooking(m.Reason.RETIRED, frontend.step(node, event))
+
+
+@seeded(
+    105,
+    m.Inventory | Tick,
+    operator_runs.health_with_a_lost_disk,
+    operators.an_answer_on_health_is_true,
+)
+def health_ignores_a_lost_disk(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a segment lists a lost disk."""
+    return _overlooking(m.Reason.LOST, frontend.step(node, event))
+
+
+@seeded(
+    106,
+    m.Inventory | Tick,
+    operator_runs.health_with_a_damaged_copy,
+    operators.an_answer_on_health_is_true,
+)
+def health_ignores_a_damaged_copy(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a listed copy is damaged."""
+    return _overlooking(m.Reason.DAMAGED, frontend.step(node, event))
+
+
+@seeded(
+    107,
+    m.Inventory | Tick,
+    operator_runs.health_with_a_short_copy,
+    operators.an_answer_on_health_is_true,
+)
+def health_ignores_a_short_copy(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
+    """[TGT-64] Health says yes although a listed copy ends below its seal."""
+    return _overlooking(m.Reason.SHORT, frontend.step(node, event))
+
+
+@seeded(
+    108,
+    m.Inventory,
+    operator_runs.health_with_a_damaged_copy,
+    operators.an_answer_on_health_is_true,
+)
+def health_trusts_an_old_report(node: Frontend, event: Delivery[m.Inventory]) -> Stepped | None:
+    """[TGT-64] A check of health counts an inventory that answers an earlier request."""
+    checks = [job.request for job in node.jobs.values() if job.survey is not None]
+    if not checks or event.message.request in checks:
+        return None
+    return frontend.hear_reply(node, replace(event.message, request=min(checks)))
+
+
+@seeded(
+    109, m.Audited, operator_runs.health_with_a_lost_disk, operators.an_answer_on_health_is_true
+)
+def health_misses_a_new_vnode(node: Frontend, event: Delivery[m.Audited]) -> Stepped:
+    """[TGT-64] A check of health asks only the vnodes of the first ring."""
+    return frontend.hear_reply(node, replace(event.message, ring=node.settings.first_ring))
+
+
+@seeded(
+    110,
+    m.Audited,
+    operator_runs.handover_after_a_retirement,
+    service.health_says_yes_once_all_is_healed,
+)
+def health_waits_for_a_retired_broker(node: Frontend, event: Delivery[m.Audited]) -> Stepped:
+    """[TGT-64] A check of health takes the retired brokers for ones that are in service."""
+    everyone = replace(event.message.membership, retired=frozenset())
+    return frontend.hear_reply(node, replace(event.message, membership=everyone))

@@ -3,20 +3,24 @@
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
+from malachi_model.checker.model.defects.target import client_arrangements as client_runs
+from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
+    with_messages,
     without,
 )
 from malachi_model.checker.model.network import answer_invariants as answers
 from malachi_model.checker.model.network import copy_invariants as copies
+from malachi_model.checker.model.network import cost_invariants as costs
 from malachi_model.checker.model.network import listing_invariants as listings
 from malachi_model.checker.model.network import service_invariants as service
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import store
-from malachi_model.reference.target.events import Delivery, Start
+from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.store import Copy, Stepped, Store
-from malachi_model.reference.target.values import Disk, Segment, Span
+from malachi_model.reference.target.values import PART_MARK, Disk, RequestId, Segment, Span
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import SegmentId
 
@@ -65,6 +69,12 @@ def restart_fences_nothing(node: Store, _event: Start) -> Stepped | None:
 def new_disk_is_not_reported(node: Store, event: Delivery[m.CheckDisk | m.Probe]) -> Stepped:
     """[TGT-24] A store does not tell the vnodes that it has a new disk."""
     return without(store.step(node, event), lambda message: isinstance(message, m.Formatted))
+
+
+@seeded(71, m.Probe, operator_runs.opening_on_lost_disks, service.every_valid_request_succeeds)
+def blank_disk_answers_a_probe(node: Store, event: Delivery[m.Probe]) -> Stepped:
+    """[TGT-55] A blank store answers a probe for the disk that it has replaced."""
+    return node, (m.Send(event.sender, m.Present(event.message.disk, event.message.proposal)),)
 
 
 # Writing.
@@ -165,6 +175,49 @@ def late_confirmation_counts(node: Store, event: Delivery[m.Holds]) -> Stepped |
     return store.step(replace(node, leads=node.leads.set(holds.segment.id, lowered)), event)
 
 
+@seeded(72, m.Append, client_runs.slow_followers, costs.no_record_is_replicated_over_and_over)
+def each_batch_sends_all_again(node: Store, event: Delivery[m.Append]) -> Stepped | None:
+    """[TGT-6] With each batch, the primary sends the records again that are still on their way."""
+    segment_id = event.message.segment.id
+    lead = node.leads.get(segment_id)
+    if lead is None:
+        return None
+    leads = node.leads.set(segment_id, replace(lead, sent=Map()))
+    return store.step(replace(node, leads=leads), event)
+
+
+@seeded(73, Tick, client_runs.lagging_follower, service.each_copy_of_a_head_catches_up)
+def follower_is_not_reminded(node: Store, _event: Tick) -> Stepped:
+    """[TGT-52] The primary waits for ever for the confirmation of records that were lost."""
+    return node, ()
+
+
+@seeded(
+    74,
+    m.Append,
+    client_runs.parts_meet_after_a_merge,
+    answers.a_producer_is_told_where_its_records_are,
+)
+def parts_share_an_id(node: Store, event: Delivery[m.Append]) -> Stepped | None:
+    """[TGT-61] The primary takes a part of a batch for a repeat of another part."""
+
+    def batch_of(part: RequestId) -> RequestId:
+        return RequestId(part.client.partition(PART_MARK)[0], part.number)
+
+    request, segment_id = event.message.request, event.message.segment.id
+    copy = node.copies.get(segment_id)
+    if copy is None or request in copy.span.requests:
+        return None
+    renamed = tuple(
+        request if batch_of(it) == batch_of(request) else it for it in copy.span.requests
+    )
+    if request not in renamed:
+        return None
+    confused = replace(copy, span=replace(copy.span, requests=renamed))
+    after, sends = store.step(_with_copy(node, segment_id, confused), event)
+    return _with_copy(after, segment_id, copy), sends
+
+
 # Closing and removing.
 
 
@@ -193,6 +246,27 @@ def late_remove_is_obeyed(node: Store, event: Delivery[m.Remove]) -> Stepped | N
     if copy is None or event.message.moves is None:
         return None
     return store.step(node, replace(event, message=replace(event.message, moves=copy.move)))
+
+
+@seeded(
+    75,
+    m.Remove,
+    operator_runs.late_order_after_expiry,
+    answers.a_producer_is_told_where_its_records_are,
+)
+def late_order_lowers_the_watermark(node: Store, event: Delivery[m.Remove]) -> Stepped | None:
+    """[TGT-53] A store remembers the latest expiry that it is told of, and not the highest."""
+    if event.message.moves is not None:
+        return None
+    forgotten = node.expired.set(event.message.segment_id.range_id, 0)
+    return store.step(replace(node, expired=forgotten), event)
+
+
+@seeded(76, m.Tail, operator_runs.late_tail_after_expiry, service.no_orphan_stays_on_a_disk)
+def late_tail_revives_a_copy(node: Store, event: Delivery[m.Tail]) -> Stepped:
+    """[TGT-53] A store makes a copy of a segment that it knows to have expired."""
+    after, sends = store.step(replace(node, expired=Map()), event)
+    return replace(after, expired=node.expired), sends
 
 
 # Reading.
@@ -232,3 +306,11 @@ def short_copy_denies_a_batch(node: Store, event: Delivery[m.Locate]) -> Stepped
     """[TGT-16] A short copy says that a batch is absent from a sealed segment."""
     absent = m.Absent(event.message.request, event.message.segment.id)
     return node, store.step(node, event)[1] or (m.Send(event.sender, absent),)
+
+
+@seeded(77, m.Read, client_runs.cursor_beyond_the_end, answers.a_cursor_beyond_the_end_is_refused)
+def read_past_the_end_is_served(node: Store, event: Delivery[m.Read]) -> Stepped:
+    """[TGT-62] The primary answers a read beyond its end as if the consumer had caught up."""
+    read = event.message
+    nothing = m.Served(read.request, read.segment.id, Span(read.start))
+    return with_messages(store.step(node, event), m.PastEnd, lambda _: nothing)

@@ -1,9 +1,11 @@
 """Defects of the vnode."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
+from malachi_model.checker.model.defects.target import client_arrangements as client_runs
+from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
@@ -13,16 +15,19 @@ from malachi_model.checker.model.defects.target.seeding import (
     without,
 )
 from malachi_model.checker.model.network import answer_invariants as answers
+from malachi_model.checker.model.network import cost_invariants as costs
 from malachi_model.checker.model.network import listing_invariants as listings
+from malachi_model.checker.model.network import operator_invariants as operators
 from malachi_model.checker.model.network import service_invariants as service
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import vnode
-from malachi_model.reference.target.events import Delivery, Tick
+from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.ring import name_in
-from malachi_model.reference.target.values import Log, Segment, Topic
+from malachi_model.reference.target.values import Log, Membership, Segment, Topic
 from malachi_model.reference.target.vnode import Proposal, Stepped, Vnode
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Broker, RangeId, TopicName
 
 seeded = seeder("vnode")
@@ -233,3 +238,164 @@ def handover_drops_positions(node: Vnode, event: Delivery[m.Handover]) -> Steppe
 def handover_is_sent_once(node: Vnode, event: Tick) -> Stepped:
     """[TGT-33] A vnode does not repeat a handover that is not confirmed."""
     return without(vnode.step(node, event), lambda message: isinstance(message, m.Handover))
+
+
+# Proposed heads.
+
+
+def _as_if_answered(node: Vnode, presents: Iterable[m.Present], now: int) -> Stepped:
+    """Take the steps for answers that no store has given."""
+    sends: m.Sends = ()
+    for present in presents:
+        node, sent = vnode.step(node, Delivery(present.disk.broker, present, now))
+        sends += sent
+    return node, sends
+
+
+@seeded(
+    78, m.OpenSegment, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds
+)
+def head_opens_without_a_probe(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
+    """[TGT-54] A vnode opens a head without asking whether its disks are there."""
+    after, sends = vnode.step(node, event)
+    hoped = [m.Present(it.disk, it.proposal) for _, it in sends if isinstance(it, m.Probe)]
+    return _as_if_answered(after, hoped, event.now) if hoped else None
+
+
+@seeded(79, m.Present, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
+def one_answer_opens_a_head(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
+    """[TGT-55] A vnode opens a head as soon as one of its disks has answered."""
+    proposal = _proposal_for(node, event.message)
+    return None if proposal is None else vnode.open_head(node, proposal, event.now)
+
+
+@seeded(80, m.Present, operator_runs.late_answers_to_a_probe, service.every_valid_request_succeeds)
+def answer_to_an_old_probe_counts(node: Vnode, event: Delivery[m.Present]) -> Stepped:
+    """[TGT-55] A disk's answer counts for each proposal that has the disk, also for a later one."""
+    disk = event.message.disk
+    numbers = sorted(it.number for it in node.proposals.values() if disk in it.head.replicas)
+    return _as_if_answered(node, [m.Present(disk, number) for number in numbers], event.now)
+
+
+@seeded(81, Start, operator_runs.late_answers_to_a_probe, service.every_valid_request_succeeds)
+def restart_reuses_proposal_numbers(node: Vnode, _event: Start) -> Stepped:
+    """[TGT-54] A vnode that restarts numbers its proposals from 0 again."""
+    return replace(node, next_proposal=0), ()
+
+
+@seeded(
+    82,
+    m.Present,
+    operator_runs.seal_during_a_proposal,
+    listings.a_range_opens_after_its_ancestors_have_closed,
+)
+def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
+    """[TGT-55] A proposed head opens although a command has changed its topic in the meantime."""
+    proposal = _proposal_for(node, event.message)
+    after, sends = vnode.step(node, event)
+    if proposal is None or _proposal_for(after, event.message) is not None:
+        return None
+    head = replace(proposal.head, opened_at=event.now)
+
+    def opened(range_id: RangeId, log: Log) -> Log:
+        if range_id != head.id.range_id or log.head is not None:
+            return log
+        return Log(log.start, (*log.segments, head), log.next_seq + 1)
+
+    return _with_topic(after, head.id.range_id.topic, lambda it: with_logs(it, opened)), sends
+
+
+@seeded(83, Tick, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
+def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
+    """[TGT-56] A vnode waits for ever for the disks of a proposed head."""
+    after, sends = vnode.step(replace(node, proposals=Map()), event)
+    return replace(after, proposals=node.proposals), sends
+
+
+# Brief views.
+
+
+@seeded(
+    84,
+    m.Fetch,
+    client_runs.search_among_many_segments,
+    answers.a_producer_is_told_where_its_records_are,
+)
+def brief_view_hides_its_gaps(node: Vnode, event: Delivery[m.Fetch]) -> Stepped:
+    """[TGT-57] A brief view does not say how many segments it leaves out."""
+
+    def uncounted(topic: Topic) -> Topic:
+        return with_logs(topic, lambda _, log: replace(log, omitted=0))
+
+    return _with_views(vnode.step(node, event), uncounted)
+
+
+# Brokers and their disks.
+
+
+@seeded(
+    85,
+    m.Forward,
+    operator_runs.refused_retirement,
+    operators.the_brokers_change_only_as_an_operator_asked,
+)
+def needed_broker_retires(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
+    """[TGT-58] A broker retires although fewer are left than a segment has replicas."""
+    return misconfigured(vnode.step, node, event, {"replicas": 1})
+
+
+@seeded(
+    86,
+    m.Forward,
+    operator_runs.refused_retirement,
+    operators.the_brokers_change_only_as_an_operator_asked,
+)
+def refused_change_is_decided_again(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
+    """[TGT-58] A vnode does not remember that it has refused a change of the brokers."""
+    granted = Map(pair for pair in node.decided.items() if not isinstance(pair[1][1], Refusal))
+    return vnode.step(replace(node, decided=granted), event)
+
+
+@seeded(87, m.Members, operator_runs.late_membership, operators.no_lost_disk_is_listed_after_a_yes)
+def late_membership_counts(node: Vnode, event: Delivery[m.Members]) -> Stepped | None:
+    """[TGT-59] A vnode takes the membership that arrives last, and not the newest."""
+    membership = event.message.membership
+    if membership.version >= node.membership.version:
+        return None
+    return replace(node, membership=membership), ()
+
+
+@seeded(
+    88,
+    m.Handover,
+    operator_runs.handover_after_a_retirement,
+    operators.no_lost_disk_is_listed_after_a_yes,
+)
+def handover_drops_the_membership(node: Vnode, event: Delivery[m.Handover]) -> Stepped:
+    """[TGT-34] A new vnode begins with the brokers of which the cluster was formed."""
+    return vnode.step(node, replace(event, message=replace(event.message, membership=Membership())))
+
+
+@seeded(
+    89,
+    m.MoveReplica,
+    operator_runs.late_move_after_a_yes,
+    operators.no_lost_disk_is_listed_after_a_yes,
+)
+def move_lists_a_lost_disk(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped:
+    """[TGT-26] A move lists a disk although the vnode knows another one for its broker."""
+    new = event.message.new
+    after, sends = vnode.step(replace(node, disks=node.disks.set(new.broker, new)), event)
+    return replace(after, disks=node.disks), sends
+
+
+@seeded(90, m.ListTopics, operator_runs.short_absence, costs.no_short_absence_moves_a_segment)
+def grace_period_is_left_out(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
+    """[TGT-60] A vnode lets the copies of a broker move as soon as it is suspected."""
+    return misconfigured(vnode.step, node, event, {"grace": 0})
+
+
+@seeded(91, m.ListTopics, operator_runs.long_absence, service.healing_finishes)
+def grace_period_never_ends(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
+    """[TGT-60] A vnode counts each suspicion of a broker as the first."""
+    return vnode.step(replace(node, absences=Map()), event)
