@@ -1,10 +1,13 @@
 """The seeded defects of the target protocol."""
 
 import json
+import tomllib
 from dataclasses import replace
 
 import pytest
 
+from bench.blind_defects import OF_THE_TARGET
+from bench.checkouts import ROOT
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.defects.target import catalogue
@@ -42,6 +45,11 @@ def test_each_defect_has_names_of_its_own_and_cites_a_clause():
             assert target_defect_named(name) is defect
             assert defect_named(name) is None
         assert sentence_of(defect.clause)
+
+
+def test_each_blind_defect_of_the_benchmark_fits_the_roles():
+    for defect in tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]:
+        assert (ROOT / defect["file"]).read_text("utf-8").count(defect["old"]) == 1, defect["name"]
 
 
 def test_a_named_defect_is_shown_and_saved_as_a_case_that_breaks_again(tmp_path, capsys):

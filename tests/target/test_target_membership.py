@@ -155,6 +155,15 @@ def test_a_coordinator_drains_a_retired_broker_and_still_asks_it():
     assert node.on(Tick(NOW))[1:] == to_all(ListCopies(), (B1, B2, B3, B4))
 
 
+@pytest.mark.parametrize(("membership", "moves"), [(Membership(), 0), (JOINED, 1)])
+def test_a_coordinator_moves_nothing_beside_a_broker_that_it_does_not_know(membership, moves):
+    """[TGT-48]"""
+    node = informed(topic(replace(sealed(12), replicas=(B1, B2, B4))), {B3: report(move=1)})
+    node.gets(Members(membership), "v1")
+
+    assert acts(node, "b1") == [Send("v1", MoveReplica(S0, 0, B1, B3))] * moves
+
+
 def given_up(node, asker, *suspects):
     """Let a coordinator ask, and return the brokers whose copies it may move."""
     ((_, view),) = node.gets(ListTopics(BOTH, frozenset(suspects)), asker)

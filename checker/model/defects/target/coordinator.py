@@ -115,10 +115,28 @@ def retired_broker_keeps_its_copies(node: Coordinator, event: Delivery[m.Members
     return coordinator.step(node, replace(event, message=m.Members(everyone)))
 
 
-@seeded(113, Tick, runs.move_without_its_records, service.healing_finishes)
+@seeded(113, Tick, operator_runs.lost_transfer, service.healing_finishes)
 def lost_transfer_is_not_repeated(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A coordinator waits for ever for a copy that it has asked for once."""
     return misconfigured(coordinator.step, node, event, {"healing_patience": 1 << 30})
+
+
+@seeded(
+    118,
+    Tick,
+    operator_runs.view_before_the_membership,
+    listings.records_are_kept_where_the_operator_asked,
+)
+def move_ignores_an_unknown_rack(node: Coordinator, event: Tick) -> Stepped | None:
+    """[TGT-48] A coordinator moves a copy without knowing the attributes of each replica."""
+    known = [disk.broker for disk in node.membership.first_disks(node.settings)]
+    logs = [log for topic in node.views.values() for log in topic.logs.values()]
+    listed = {disk for log in logs for segment in log.segments for disk in segment.replicas}
+    unknown = sorted(disk for disk in listed if disk.broker not in known)
+    if not unknown:
+        return None
+    disks = (*node.settings.first_disks, *unknown)
+    return misconfigured(coordinator.step, node, event, {"first_disks": disks})
 
 
 # Retention and the sweep.

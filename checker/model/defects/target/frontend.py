@@ -397,7 +397,7 @@ def _overlooking(reason: m.Reason, stepped: Stepped) -> Stepped:
     102,
     m.Inventory | Tick,
     operator_runs.health_with_a_dead_broker,
-    operators.no_lost_disk_is_listed_after_a_yes,
+    operators.an_answer_on_health_is_true,
 )
 def health_ignores_a_silent_node(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
     """[TGT-64] Health says yes although a node has not answered."""

@@ -15,8 +15,9 @@ from malachi_model.checker.model.defects.target.seeding import arranged
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
 from malachi_model.checker.model.network.stage import TOPIC, Stage, batch, kind
 from malachi_model.reference.target.messages import AddBroker, CheckHealth, RetireBroker
-from malachi_model.reference.target.values import Disk
+from malachi_model.reference.target.values import Disk, Policy
 from malachi_model.spec.commands import DeleteTopic, SealTopic
+from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker
 
 ADD_BROKER = AddBroker(Disk(Broker("b4"), 0))
@@ -100,6 +101,15 @@ def sweep_with_old_reports(stage: Stage) -> None:
     stage.do(LoseDisk(follower))
     stage.release()
     stage.tick("c1")
+
+
+@arranged()
+def lost_transfer(stage: Stage) -> None:
+    """The records for a short copy are lost, and no other coordinator runs."""
+    stage.do(Stop("c2"))
+    acknowledge_without_one(stage)
+    stage.roll(lose=kind("Tail"))
+    stage.coordinate(2, lose=kind("Tail"))
 
 
 @arranged(brokers=4, grace=8)
@@ -187,15 +197,30 @@ def handover_after_a_retirement(stage: Stage) -> None:
     stage.begin(batch("a"))
 
 
+@arranged(newcomers=1)
+def lost_membership(stage: Stage) -> None:
+    """A broker joins, and the news of that to the second vnode is lost."""
+    stage.ask(ADD_VNODE)
+    stage.ask(ADD_BROKER, lose=kind("Members"))
+
+
+@arranged(racks="abc", newcomers=1, default_policy=Policy("rack", 3))
+def view_before_the_membership(stage: Stage) -> None:
+    """A coordinator sees a new broker in a segment, and does not know that it shares a rack."""
+    stage.ask(AddBroker(ADD_BROKER.disk, Map(rack="c")))
+    stage.tick("f1", suspects=[Broker("b3")])
+    _seal_a_record(stage)
+    stage.coordinate(4, suspects=[Broker("b1")], lose=kind("Members"))
+
+
 # Health.
 
 
 @arranged(brokers=4)
 def health_with_a_dead_broker(stage: Stage) -> None:
-    """A broker without copies is dead and not retired. A head opens after a check of health."""
+    """A broker without copies is dead and not retired, and the operator asks for the health."""
     stage.do(Stop(first_replicas(stage)[-1], is_final=True))
     stage.ask(CheckHealth())
-    stage.begin(batch("a"), "f2")
 
 
 @arranged()

@@ -399,3 +399,9 @@ def grace_period_is_left_out(node: Vnode, event: Delivery[m.ListTopics]) -> Step
 def grace_period_never_ends(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
     """[TGT-60] A vnode counts each suspicion of a broker as the first."""
     return vnode.step(replace(node, absences=Map()), event)
+
+
+@seeded(119, Tick, operator_runs.lost_membership, service.health_says_yes_once_all_is_healed)
+def membership_is_sent_once(node: Vnode, event: Tick) -> Stepped:
+    """[TGT-59] A vnode does not repeat the membership to the other vnodes."""
+    return without(vnode.step(node, event), lambda message: isinstance(message, m.Members))
