@@ -59,6 +59,9 @@ class Reports:
     def best_moves(self, topic: Topic, segment: Segment) -> list[tuple[Disk, Disk]]:
         """[TGT-48] Return all equally good moves, each as its old and its new disk."""
         node, suspects = self.node, self.tick.suspects
+        known = [disk.broker for disk in node.membership.first_disks(node.settings)]
+        if any(disk.broker not in known for disk in segment.replicas):
+            return []
         settings = node.membership.applied_to(node.settings)
         policy, retired = settings.policy_of(topic), node.membership.retired
         reported = self.copies(segment)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from malachi_model.checker.conform.roles.races import races_in
-from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE
+from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE, KEEPS_NOTHING
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, kind
 from malachi_model.reference.target import messages as m
@@ -37,7 +37,7 @@ POLICIES = Map(
 @arranged(
     brokers=7,
     racks="aaaab",
-    policies=POLICIES.set(PolicyName("nothing"), arrangements.KEEPS_NOTHING),
+    policies=POLICIES.set(PolicyName("nothing"), KEEPS_NOTHING),
     default_policy=Policy("rack", 2),
 )
 def heads_under_each_policy(stage: Stage) -> None:
