@@ -32,13 +32,16 @@ from malachi_model.reference.target.messages import (
     TooFewBrokers,
 )
 from malachi_model.reference.target.values import Disk
-from malachi_model.spec.commands import MergeRanges, SplitRange
-from malachi_model.spec.replies import AlreadyExists, InvalidArgument, NoSuchTopic, Ok
+from malachi_model.spec.commands import MergeRanges, SealTopic, SplitRange
+from malachi_model.spec.replies import AlreadyExists, InvalidArgument, NoSuchTopic, Ok, RangeSealed
 from malachi_model.spec.vocabulary import Cursor, Page, Record
 from tests.support.target_edits import edited
 from tests.support.target_histories import lines_of, verdict_of
 from tests.support.target_stage import ROOT, Stage, batch, kind
 
+MANY_KEYS = Produce(
+    "t", tuple(Record(bytes([key]), b"%d" % at) for at, key in enumerate(b"acloaclo"))
+)
 YES = Health(())
 REFUSED = InvalidArgument("cursor", "lies beyond the end")
 
@@ -83,8 +86,7 @@ def test_revision_1_is_excused_only_from_invariants_that_exist():
 def divided_batch():
     stage = Stage()
     stage.ask(SplitRange(ROOT))
-    records = tuple(Record(bytes([key]), b"%d" % at) for at, key in enumerate(b"acloaclo"))
-    return stage, stage.ask(Produce("t", records)).parts
+    return stage, stage.ask(MANY_KEYS).parts
 
 
 def test_the_parts_name_each_record_once_and_keep_the_order_of_a_key():
@@ -104,6 +106,20 @@ def test_the_result_of_each_part_is_judged():
     assert broken_by(stage, misplaced) == {"a_producer_is_told_where_its_records_are"}
     assert broken_by(stage, first.result) == {"a_producer_is_told_where_its_records_are"}
     assert broken_by(stage, refused) == {"an_answer_was_true_during_its_request"}
+
+
+def test_a_part_that_was_refused_must_not_be_sealed_in():
+    stage = Stage()
+    stage.ask(SplitRange(ROOT))
+    request = stage.begin(MANY_KEYS, hold=kind("Stored"))
+    stage.ask(SealTopic("t"))
+    stage.release()
+    first, second = stage.result(request).parts
+    refused = Parts((first, replace(second, result=RangeSealed())))
+
+    run = play_script(stage.network.layout, stage.script, forging(refused, request))
+
+    assert run.broken == {"a_refused_request_has_no_effect"}
 
 
 def test_a_history_has_a_produce_for_each_part():
@@ -188,10 +204,11 @@ def test_a_change_of_the_brokers_is_answered_truly(change, wrong):
     stage = Stage(newcomers=1)
     stage.ask(change)
 
-    assert broken_by(stage, wrong) in (
-        {"an_answer_was_true_during_its_request"},
-        {"a_refused_request_has_no_effect"},
+    is_applied = len(stage.truth.memberships) > 1
+    untrue = (
+        "a_refused_request_has_no_effect" if is_applied else "an_answer_was_true_during_its_request"
     )
+    assert broken_by(stage, wrong) == {untrue}
 
 
 def test_a_store_that_is_installed_during_a_run_is_judged_like_any_other():

@@ -7,7 +7,6 @@ import pytest
 from malachi_model.checker.commands.core.check_run import TARGET_RUNS
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_seed
-from malachi_model.checker.model.network.service import Service
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.branches import LISTED, all_branches_reached
@@ -19,19 +18,13 @@ DEFAULT_SEEDS = range(TARGET_RUNS[Level.QUICK])
 
 @pytest.mark.slow
 @sample_and_sweep("count", 60, 2_000)
-def test_the_judge_of_client_histories_agrees(count, monkeypatch):
-    waited, slow_round = set(), Service._slow_round  # noqa: SLF001 - to see who waits
-    monkeypatch.setattr(Service, "_slow_round", lambda it: (waited.add(seed), slow_round(it)))
+def test_the_judge_of_client_histories_agrees(count):
     exits, races, due = Counter(), Counter(), 0
 
     for seed in range(1_000_000, 1_000_000 + count):
         run = play_seed(seed)
         verdict = verdict_of(lines_of(run.player))
         assert (seed, run.player.breaches, verdict.anomalies) == (seed, [], [])
-        # The chapter says that the reference answers within a round, if it has a majority.
-        losses, down = run.player.losses, run.player.network.stopped
-        if all(losses.has_majority(each, down) for each in run.player.truth.listed()):
-            assert seed not in waited
         exits[verdict.exit()] += 1
         races.update(run.player.races.reached)
         due += run.was_due

@@ -18,6 +18,7 @@ from malachi_model.reference.target.messages import (
     Roll,
 )
 from malachi_model.spec.commands import SplitRange
+from tests.support.sampling import sample_and_sweep
 from tests.support.target_edits import edited
 from tests.support.target_stage import ROOT, Stage, batch, kind
 
@@ -221,21 +222,22 @@ def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segmen
 
 
 @pytest.mark.slow
-def test_the_reference_answers_each_request_within_its_round(monkeypatch):
-    waited, demand = set(), Service._demand_success  # noqa: SLF001
+@sample_and_sweep("count", 100, 2_000)
+def test_the_reference_answers_each_request_within_its_round(count, monkeypatch):
+    demand = Service._demand_success  # noqa: SLF001
 
     def noting(service, request, *others, **named):
         call = service.truth.calls[request]
         waits_for_the_dead = call.operation == CheckHealth() and service.dead
+        losses, segments = service.player.losses, service.truth.listed()
         if service.is_due and call.result is None and not waits_for_the_dead:
-            waited.add(service.player)
+            too_few = len(service.live & service.truth.in_service()) < losses.majority
+            assert too_few or not all(losses.has_majority(it, service.dead) for it in segments)
         return demand(service, request, *others, **named)
 
     monkeypatch.setattr(Service, "_demand_success", noting)
-    runs = {seed: play_seed(seed) for seed in range(100)}
 
-    assert [seed for seed, run in runs.items() if run.player in waited] == []
-    assert sum(run.was_due for run in runs.values()) > 90
+    assert sum(play_seed(seed).was_due for seed in range(count)) > 0.9 * count
 
 
 def test_a_primary_may_replicate_at_its_tick():
