@@ -519,6 +519,8 @@ class Episodes:
         for _ in range(dice.choice((2, 2, 3))):
             if dice.chance(0.7):
                 self._ask("produce")
+            if dice.chance(0.25):
+                self._replace([victims.broker()])  # it is drained, and may be the next to go
             self._wait_for_health()
             self._play_episodes(dice.choice((0, 0, 1, 40)))
             has_spare = len(self.brokers) - len(self.network.dead) > self.layout.settings.replicas
@@ -527,6 +529,13 @@ class Episodes:
                 return
             self.traffic.do(loss)
 
+    def _replace(self, brokers: Iterable[Broker]) -> None:
+        """Let the newcomers join, and retire some brokers."""
+        for broker in sorted({*self.brokers} - self.player.truth.members() - self.network.dead):
+            self._ask(self.workload.joining(broker))
+        for broker in brokers:
+            self._ask(RetireBroker(broker))
+
     def _wait_for_health(self) -> None:
         """Do as an operator: replace the dead brokers, and ask until healing has finished."""
         dice, layout, network = self.dice, self.layout, self.network
@@ -534,11 +543,7 @@ class Episodes:
         self._restart_all()
         dead = frozenset(self.brokers) & network.dead
         if dead and dice.chance(0.9):
-            for disk in layout.newcomers:
-                if disk.broker not in dead:
-                    self._ask(self.workload.joining(disk.broker))
-            for broker in sorted(dead):
-                self._ask(RetireBroker(broker))
+            self._replace(sorted(dead))
         for _ in range(5):
             self._ask("health")
             if self.player.races.is_health_confirmed():

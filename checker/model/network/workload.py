@@ -290,8 +290,7 @@ class Workload:
         dice, brokers = self.dice, sorted(self.truth.stores)
         operations = [call.operation for call in self.truth.calls.values()]
         joins = [each for each in operations if isinstance(each, AddBroker)]
-        disks = (*self.truth.settings.first_disks, *(each.disk for each in joins))
-        waiting = sorted(set(brokers) - {disk.broker for disk in disks})
+        waiting = sorted(set(brokers) - self.truth.members())
         if waiting and self._chance(0.6):
             return self.joining(dice.choice(waiting))
         if self._chance(0.25):
