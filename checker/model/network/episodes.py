@@ -25,13 +25,15 @@ from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
 from malachi_model.checker.model.network.traffic import Link, Traffic
 from malachi_model.checker.model.network.victims import Victims
-from malachi_model.checker.model.network.workload import SHORT_BATCHES
+from malachi_model.checker.model.network.workload import KINDS, SHORT_BATCHES
 from malachi_model.reference.target.messages import Operation, RetireBroker, Roll
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker
 
 BATCHES = (SHORT_BATCHES, SHORT_BATCHES, (1, 2, 3, 5, 9), (1, 2, 6, 20, 40, 70))
 """The lengths of batches. Each run has one of these lists."""
+PLACING = ("bind", "bind", "broker")
+"""The kinds of requests that change where copies belong."""
 DAY_MS = 86_400_000
 OUTAGES = (10, 10, 12, 18, 34)
 """For how many ticks a long outage lasts. Each is longer than any timeout of a run."""
@@ -285,11 +287,13 @@ class Episodes:
         What the first has learned by then is too old for the second.
         """
         dice, traffic = self.dice, self.traffic
-        if dice.chance(0.4):
+        if dice.chance(0.5):
             self._roll()
-        kind = dice.choice(("consume", dice.choice(self.workload.kinds)))
+        kind = dice.choice(self.workload.kinds)
+        # No answer depends more on the next write than that to a consumer which has caught up.
+        wanted = kind if dice.chance(0.5) else self.workload.read_of_the_end(lag=0)
         frontend, earlier = dice.choice(self.layout.frontends), len(traffic.held)
-        first = self.player.truth.calls[self._send(kind, frontend)].operation
+        first = self.player.truth.calls[self._send(wanted, frontend)].operation
         traffic.flow(dice.choice((2, 2, 4, dice.randint(1, 8))))  # mostly, a reply is under way
         traffic.hold_all()
         late = traffic.held[earlier:]
@@ -300,11 +304,13 @@ class Episodes:
         traffic.release(late)
 
     def _ask_and_renew_heads(self) -> None:
-        """Follow any requests with a roll and a produce: much shows only in the next head."""
-        for kind in self.dice.sample(kinds_for(self.layout), self.dice.randint(1, 3)):
+        """Follow any request with a roll and a produce: much shows only in the next head."""
+        dice = self.dice
+        kind = dice.choice(kinds_for(self.layout, PLACING if dice.chance(0.6) else KINDS))
+        for _ in range(dice.randint(1, 3)):
             self._ask(kind)
-        self._roll()
-        self._ask("produce")
+            self._roll()
+            self._ask("produce")
 
     def _ask_into_an_outage(self) -> None:
         """Let a long outage begin at any point of a request."""

@@ -160,6 +160,8 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
     racks = dice.choice(("ab", "abc", "aab", "abcde"))
     domains = min(replicas, len(set(racks[: len(brokers)])))
     vnodes = [VnodeId(f"v{n + 1}") for n in range(dice.choice(focus.vnodes))]
+    # One policy asks for all that can be had, so that binding it often makes a difference.
+    strict = replace(_draw_policy(dice, focus, domains), spread_by="rack", min_domains=domains)
     settings = Settings(
         first_disks=tuple(Disk(broker, 0) for broker in brokers),
         replicas=replicas,
@@ -168,7 +170,9 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
         ),
         tokens=Map(zip(vnodes, dice.sample(range(1 << 32), len(vnodes)), strict=True)),
         first_ring=frozenset(vnodes[: dice.choice((1, 1, 1, 2))]),
-        policies=Map((PolicyName(name), _draw_policy(dice, focus, domains)) for name in ("x", "y")),
+        policies=Map(
+            {PolicyName("x"): strict, PolicyName("y"): _draw_policy(dice, focus, domains)}
+        ),
         default_policy=_draw_policy(dice, focus, domains) if dice.chance(0.6) else Policy(),
         # A record takes about 40 bytes.
         segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
@@ -272,7 +276,7 @@ class Mix:
         return workload
 
 
-def kinds_for(layout: Layout, kinds: Iterable[str] = KINDS) -> tuple[str, ...]:
+def kinds_for(layout: Layout, kinds: Iterable[str]) -> tuple[str, ...]:
     """Return some kinds of requests, as far as the revision of a cluster has them."""
     if layout.revision != FIRST:
         return tuple(kinds)

@@ -206,10 +206,10 @@ class Workload:
             return AddBroker(disk)
         return AddBroker(disk, self.contents.attributes(self.dice, self.dice.choice("abcf")))
 
-    def read_of_the_end(self) -> Consume:
-        """Draw a consume that has to get the last acknowledged record of a range."""
+    def read_of_the_end(self, lag: int = 1) -> Consume:
+        """Draw a consume that has to get the last `lag` acknowledged records of a range."""
         range_id = self._range(self.names[0])
-        return Consume(range_id, self._near_the_end(range_id, 1), 100)
+        return Consume(range_id, self._near_the_end(range_id, lag), 100)
 
     def _near_the_end(self, range_id: RangeId, lag: int) -> Cursor:
         index = len(self.truth.sources(range_id)) - 1
