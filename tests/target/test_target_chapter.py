@@ -110,7 +110,7 @@ def test_the_printed_hash_is_the_portable_hash():
 
 def test_service_is_promised_after_the_rounds_that_the_judge_waits():
     assert f"After {service.RECOVERY_ROUNDS} rounds" in TEXT
-    assert f"After {service.BACKLOG_ROUNDS} more rounds" in TEXT
+    assert f"After `grace` and {service.BACKLOG_ROUNDS} more rounds" in TEXT
     assert f"one of {service.TRIES} tries" in TEXT
     assert f"carries {service.LEAST_CAPACITY} messages in a tick" in TEXT
     assert f"least {service.LEAST_PATIENCE} and `timeout` at least {service.LEAST_TIMEOUT}" in TEXT
