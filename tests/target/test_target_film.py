@@ -131,6 +131,20 @@ def test_the_same_message_gets_the_reason_of_the_code_that_ran():
     assert [line.strip() for line, has_run in blank.code if has_run][-1] == "return store, ()"
 
 
+@pytest.mark.parametrize(
+    ("lesson", "step", "clause"),
+    [
+        (1, "b4 -> b3: Holds", "TGT-8"),
+        (1, "v1 -> b3: Probe", "TGT-55"),
+        (3, "v1 -> b4: CheckDisk", "TGT-24"),
+    ],
+)
+def test_a_reason_begins_with_the_clause_that_explains_its_step(lesson, step, clause):
+    reasons = after(f"target-lesson-{lesson}", step).film.reasons
+
+    assert clause in [reason.clauses[0].id for reason in reasons if reason.clauses]
+
+
 def test_a_message_that_the_explorer_has_never_seen_is_drawn():
     @dataclass(frozen=True, slots=True)
     class Ping:

@@ -18,6 +18,7 @@ from malachi_model.checker.model.network.actions import Action
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.tools.explorer.screen_types import Reason
+from malachi_model.reference.target.messages import Send
 from malachi_model.spec.clauses import TARGET, Clause, clauses
 
 CITING = re.compile(r"\[(TGT-[^]]+)\] (.*)")
@@ -69,8 +70,9 @@ def reasons_for(network: Network, action: Action) -> list[Reason]:
     played, visits = _watched(lambda: network.do(action))
     if played.node is None:
         return []
+    sends = () if played.step is None else played.step.sends
     given = {id(part) for part in _parts((played.before, played.message))}
-    made = {id(part) for part in _parts((network.nodes[played.node], played.sent))} - given
+    made = {id(part) for part in _parts((network.nodes[played.node], sends))} - given
     deciding = [visit for visit in visits if _has_decided(visit, made)]
     citing = [it for it in visits if it.source.cited and not it.source.is_defect]
     if not any(visit.source.cited for visit in deciding):
@@ -78,7 +80,8 @@ def reasons_for(network: Network, action: Action) -> list[Reason]:
     # Of the functions that cite the same clauses, the outermost speaks for all.
     outermost = {it.source.cited: it for it in deciding if not it.source.is_defect}
     chosen = [it for it in deciding if it.is_decisive or it is outermost[it.source.cited]]
-    return [_reason(visit) for visit in sorted(chosen, key=_rank)] or _from_the_chapter(played)
+    reasons = [_reason(visit, played) for visit in sorted(chosen, key=_rank)]
+    return reasons or _from_the_chapter(played)
 
 
 def _has_decided(visit: Visit, made: set[int]) -> bool:
@@ -97,11 +100,12 @@ def _rank(visit: Visit) -> tuple[bool, bool, bool]:
     return not source.is_defect, not visit.guards, source.name.startswith("_")
 
 
-def _reason(visit: Visit) -> Reason:
+def _reason(visit: Visit, played: Played) -> Reason:
     source = visit.source
+    cited = [clause for clause in clauses() if clause.id in source.cited]
     return Reason(
         sentence=source.sentence,
-        clauses=[clause for clause in clauses() if clause.id in source.cited],
+        clauses=sorted(cited, key=lambda clause: -_mentions(clause, played)),
         guards=visit.guards,
         place=f"{source.name} in {source.path}",
         code=[(text, number in visit.ran) for number, text in source.lines.items()],
@@ -111,22 +115,27 @@ def _reason(visit: Visit) -> Reason:
 
 def _from_the_chapter(played: Played) -> list[Reason]:
     """Return the clause that says most about a step's messages, where the code cites none."""
+    chapter = (clause for clause in clauses() if clause.chapter == TARGET)
+    best = max(chapter, key=lambda clause: _mentions(clause, played))
+    return [Reason(best.sentence, [best])] if _mentions(best, played) else []
+
+
+def _mentions(clause: Clause, played: Played) -> int:
+    """Count how often a clause that speaks of a step's role names the step's messages."""
     role = type(played.before).__name__.lower()
     kinds = {sent.id.kind for sent in played.sent}
     if played.message is not None:
         kinds.add(type(played.message).__name__)
-
-    def mentions(clause: Clause) -> int:
-        text = f"{clause.sentence} {clause.why}"
-        return sum(text.count(f"`{kind}`") for kind in kinds) if f" {role} " in text else 0
-
-    best = max((clause for clause in clauses() if clause.chapter == TARGET), key=mentions)
-    return [Reason(best.sentence, [best])] if mentions(best) else []
+    text = f"{clause.sentence} {clause.why}"
+    return sum(text.count(f"`{kind}`") for kind in kinds) if f" {role} " in text else 0
 
 
 def _parts(value: object) -> Iterator[object]:
-    """Yield each instance of a dataclass within a value."""
-    if is_dataclass(value):
+    """Yield each instance of a dataclass within a value, and each sending of a message."""
+    if isinstance(value, Send):
+        # The message itself may be old, like an answer that has waited.
+        yield value
+    elif is_dataclass(value):
         yield value
         value = [getattr(value, each.name) for each in fields(value)]
     elif isinstance(value, Mapping):
