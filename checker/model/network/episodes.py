@@ -284,7 +284,7 @@ class Episodes:
     def _ask_around_a_write(self) -> None:
         """Let two equal requests overlap at one frontend, with a write between their beginnings.
 
-        What the first has learned by then is too old for the second.
+        What the first has learned by then is too old for the second, or for its own second try.
         """
         dice, traffic = self.dice, self.traffic
         if dice.chance(0.5):
@@ -299,8 +299,11 @@ class Episodes:
         late = traffic.held[earlier:]
         for write in dice.choice((["produce"], ["produce"], ["roll", "produce"], [kind, None])):
             self._ask(write)
-        self._send(first, frontend)
-        traffic.flow(dice.choice((1, 1, 3)))
+        if dice.chance(0.75) or frontend in self.network.stopped:
+            self._send(first, frontend)
+        else:
+            traffic.do(Fire(frontend))
+        traffic.flow(dice.choice((1, 1, 2, 3, 4)))
         traffic.release(late)
 
     def _ask_and_renew_heads(self) -> None:
@@ -391,6 +394,8 @@ class Episodes:
         wrongly = 0.7 if "suspicion" in self.mix.faults else 0.1
         working = dice.sample(coordinators, min(len(coordinators), dice.choice((1, 1, 2))))
         suspects = {each: self._suspects(wrongly) for each in working}
+        if dice.chance(0.15):
+            self.traffic.do(Restart(working[0]))  # it then acts on whatever it hears first
         for _ in range(dice.choice((1, 2, 3, 4, 5))):
             for coordinator in working:
                 self._tick([coordinator], suspects[coordinator])

@@ -108,7 +108,7 @@ REPLACING = Focus(
     coordinating=0.6,
     vnodes=(1, 2, 2, 3),
     produce_weight=3,
-    opening=("produce", "vnode", "broker"),
+    opening=("vnode", "broker", "produce"),
     spreading=0.75,
     newcomers=(1, 1, 2),
 )

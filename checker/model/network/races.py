@@ -64,7 +64,7 @@ RACES: Mapping[str, str] = {
     "loss-by-health": "a further listed disk is lost after a yes of CheckHealth",
 }
 LOSSES = (LoseDisk, DamageCopy)
-UNEVENTFUL = frozenset({*get_args(ToFrontend | ToCoordinator), ListCopies, ListTopics, CheckDisk})
+UNEVENTFUL = {*get_args(ToFrontend | ToCoordinator), ListCopies, ListTopics, CheckDisk} - {Members}
 """The arrival of these messages shows no race. Most steps of a run are such arrivals."""
 
 
