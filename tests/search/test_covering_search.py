@@ -29,6 +29,9 @@ class _ToyPhase(NamedTuple):
     def is_binding(self, event):
         return event in self.binding
 
+    def essence(self, traits):
+        return traits
+
 
 class _Toy:
     """Three nodes and a ghost with random tables, and a relay that answers one pair of words."""

@@ -17,7 +17,7 @@ from malachi_model.checker.model.network.random_runs import play_script
 from malachi_model.checker.model.network.scope_model import build_model
 from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, harm_of, run_of
 from malachi_model.checker.model.network.uncut import phases
-from malachi_model.checker.model.network.uncut.ghost_classes import JudgesSeeMoreError
+from malachi_model.checker.model.network.uncut.ghost_classes import ReadsMoreError
 from malachi_model.checker.model.network.uncut.searching import Attempt, Method
 from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
 from malachi_model.checker.model.scopes.naming import scope_entries
@@ -262,7 +262,7 @@ def test_a_judge_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
             slim.judge.breach_in(state)
         slim.ghosts.audit()
 
-    with pytest.raises(JudgesSeeMoreError):
+    with pytest.raises(ReadsMoreError):
         search_and_audit()
     assert search(build_model("test", SMALL["roll"], Roles(), invariants)).trace is not None
 

@@ -29,6 +29,7 @@ from malachi_model.checker.model.network.truth import (
     Listing,
     Truth,
     next_listing,
+    with_membership,
     with_new_records,
 )
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
@@ -41,7 +42,7 @@ from malachi_model.reference.target.messages import (
     TopicCommand,
 )
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import RequestId, Segment, Span, Topic
+from malachi_model.reference.target.values import Membership, RequestId, Segment, Span, Topic
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
@@ -81,12 +82,13 @@ class Facts:
     written: Map[SegmentId, Span]
     promised: Map[RangeId, int]
     joined: frozenset[VnodeId]
+    memberships: tuple[Membership, ...]
 
 
 def ghosts_of(truth: Truth) -> tuple[Facts, Calls]:
     """Return the ghost variables for the state that a run has reached."""
     listings = Map((name, tuple(history)) for name, history in truth.listings.items())
-    facts = Facts(listings, Map(truth.written), truth.promised, truth.joined)
+    facts = Facts(listings, Map(truth.written), truth.promised, truth.joined, truth.memberships)
     return facts, Map(truth.calls)
 
 
@@ -105,11 +107,12 @@ class Listed(NamedTuple):
     name: VnodeId
     has_joined: bool
     entries: Map[TopicName, Entry]
+    membership: Membership
 
     @staticmethod
     def by(vnode: Vnode) -> "Listed":
         """Return that part of a vnode's state."""
-        return Listed(vnode.name, bool(vnode.ring), vnode.entries)
+        return Listed(vnode.name, bool(vnode.ring), vnode.entries, vnode.membership)
 
 
 def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message | None) -> Facts:
@@ -124,7 +127,8 @@ def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message
             if (listing := next_listing(history[-1], entry, cause, NOW)) is not None:
                 listings = listings.set(name, (*history, listing))
     joined = facts.joined | {after.name} if after.has_joined else facts.joined
-    return replace(facts, listings=listings, joined=joined)
+    memberships = with_membership(facts.memberships, after.membership)
+    return replace(facts, listings=listings, joined=joined, memberships=memberships)
 
 
 class Judges:
@@ -149,6 +153,7 @@ class Judges:
             facts.promised,
             facts.joined,
             latest_clock=NOW,
+            memberships=facts.memberships,
         )
 
     def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:

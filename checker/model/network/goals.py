@@ -62,7 +62,7 @@ def conditions_of(goal: Goal) -> tuple[Condition, ...]:
     return (Condition(goal.reads, goal.reached),)
 
 
-def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: PLR0911 - one case for each kind
+def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: C901, PLR0911 - one case for each kind
     layout = reader.layout
     match line.replace(": ", " ").split():
         case [sender, "->", to, kind] if kind in KINDS:

@@ -72,6 +72,8 @@ class TargetScope:
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
+        self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
+        """All requests, with those of the first run."""
         self.wiring = Wiring(
             roles, self.judges, first, peers, lost, bounds, is_fair=bounds.must_succeed
         )

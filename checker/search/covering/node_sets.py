@@ -7,6 +7,7 @@ taken a quiet step, so its set has both states. Every other step is a *move*.
 from collections import defaultdict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any, NamedTuple
 
 from malachi_model.checker.search.covering.system import Bits, EndlessError, Phase, System, members
@@ -27,6 +28,7 @@ class Attention:
         self.signals, self.phase, self.is_wide = system.signals, phase, is_wide
         self._loud: Bits = 0
         self._count = 0
+        self.essence = cache(phase.essence)
 
     def loud(self) -> Bits:
         """Return the notes that are seen and the messages that bind, of all that are known."""
@@ -65,6 +67,19 @@ class _Image:
     """By the effective events of an inbox."""
 
 
+@dataclass(slots=True)
+class _Effects:
+    """What one event does to the states of a node."""
+
+    tried: Bits = 0
+    steps: dict[int, tuple[int, Bits]] = field(default_factory=dict)
+    """The target and the label for each tried state."""
+    changing: Bits = 0
+    """The states that it changes."""
+    answering: dict[Bits, Bits] = field(default_factory=dict)
+    """For each label, the states that give it and stay as they are."""
+
+
 class NodeSets:
     """Computes on sets of one node's states. It asks the system once for each state and event."""
 
@@ -77,29 +92,22 @@ class NodeSets:
         self._numbers = {self.states[0]: 0}
         self.emitted: Bits = 0
         """The union of the labels of its steps so far."""
-        self._steps: dict[int, dict[int, tuple[int, Bits]]] = {}
+        self._effects: defaultdict[int, _Effects] = defaultdict(_Effects)
         self._images: defaultdict[Bits, _Image] = defaultdict(_Image)
         self._settled: dict[tuple[Bits, Bits, Bits], Settled] = {}
-        self._traits: dict[int, frozenset[Hashable]] = {}
-        self._outlines: dict[Bits, int] = {}
-        self._outline_numbers: dict[frozenset[Hashable], int] = {}
+        self.traits = cache(self._traits_of_set)
+        self._traits = cache(lambda state: frozenset(system.traits(self.states[state])))
+        self._known_traits: dict[frozenset[Hashable], frozenset[Hashable]] = {}
 
-    def outline(self, states: Bits) -> int:
-        """Number a set by the traits that any of its states has."""
-        if states not in self._outlines:
-            traits: set[Hashable] = set()
-            for state in members(states):
-                if state not in self._traits:
-                    self._traits[state] = frozenset(self.system.traits(self.states[state]))
-                traits |= self._traits[state]
-            numbers = self._outline_numbers
-            self._outlines[states] = numbers.setdefault(frozenset(traits), len(numbers))
-        return self._outlines[states]
+    def _traits_of_set(self, states: Bits) -> frozenset[Hashable]:
+        """Return the traits that any of these states has. Equal results are one object."""
+        traits = frozenset[Hashable]().union(*map(self._traits, members(states)))
+        return self._known_traits.setdefault(traits, traits)
 
     def step(self, state: int, event: int) -> tuple[int, Bits]:
         """Return the state after an event, and the label of that step."""
-        known = self._steps.setdefault(event, {})
-        if state not in known:
+        effects = self._effects[event]
+        if state not in effects.steps:
             before = self.states[state]
             after, label = self.system.step(self.name, before, self.system.signals.values[event])
             number = state if after is before else self._numbers.setdefault(after, len(self.states))
@@ -107,8 +115,13 @@ class NodeSets:
                 self.states.append(after)
             self.emitted |= label
             self.calls += 1
-            known[state] = number, label
-        return known[state]
+            effects.steps[state] = number, label
+            effects.tried |= 1 << state
+            if number != state:
+                effects.changing |= 1 << state
+            elif label:
+                effects.answering[label] = effects.answering.get(label, 0) | 1 << state
+        return effects.steps[state]
 
     def settle(self, states: Bits, inbox: Bits, sent: Bits, attention: Attention) -> Settled:
         """Take all quiet steps, and all moves after which the node can still be in each state."""
@@ -180,18 +193,27 @@ class NodeSets:
         self.watch()
         if inbox.bit_count() > MOST_IN_AN_INBOX:
             raise EndlessError(self.name, [self.system.signals.values[it] for it in members(inbox)])
-        listed = list(members(states))
         for event in members(inbox & ~image.tried):
-            steps: Steps = {}
-            known = self._steps.setdefault(event, {})
-            for state in listed:
-                target, label = known.get(state) or self.step(state, event)
-                if label or not states >> target & 1:
-                    steps[label] = steps.get(label, 0) | 1 << target
-            for step in steps.items():
+            for step in self._steps_on(states, event).items():
                 image.causes[step] = image.causes.get(step, 0) | 1 << event
                 image.effective |= 1 << event
         image.tried |= inbox
+
+    def _steps_on(self, states: Bits, event: int) -> Steps:
+        effects = self._effects[event]
+        if untried := states & ~effects.tried:
+            for state in members(untried):
+                self.step(state, event)
+        steps: Steps = {}
+        for label, answering in effects.answering.items():
+            if staying := states & answering:
+                steps[label] = staying
+        if changing := states & effects.changing:
+            for state in members(changing):
+                target, label = effects.steps[state]
+                if label or not states >> target & 1:
+                    steps[label] = steps.get(label, 0) | 1 << target
+        return steps
 
 
 def _moves_among(steps: Steps, news: Bits, unseen: Bits) -> tuple[tuple[Bits, Bits], ...]:

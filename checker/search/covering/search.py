@@ -147,10 +147,10 @@ class Graph:
 class Search:
     """Visits states until each state of a graph is covered by a visited one.
 
-    With `along`, it keeps to these ghosts, and takes the highest ranks first.
+    With `along`, it keeps to the ghosts that this accepts, and takes the highest ranks first.
     """
 
-    def __init__(self, graph: Graph, along: Bits | None = None) -> None:
+    def __init__(self, graph: Graph, along: Callable[[int], bool] | None = None) -> None:
         self.graph = graph
         self.states = self.transitions = self.depth = 0
         self.queue: list[tuple[int, int, int, State]] = []
@@ -175,7 +175,7 @@ class Search:
             for move in graph.moves(state):
                 self.transitions += 1
                 after = graph.after(state, move)
-                if self._along is None or self._along >> after.ghost & 1:
+                if self._along is None or self._along(after.ghost):
                     self._add(after)
 
     def _add(self, state: State) -> None:
@@ -204,8 +204,9 @@ class Search:
     def _join(self, state: State) -> None:
         """Let a state also cover the last one with the same binding messages and traits."""
         graph = self.graph
-        binding = state.sent & graph.context(state.ghost)[1].loud()
-        outline = state.ghost, binding, *map(NodeSets.outline, graph.nodes, state.sets)
+        _, attention = graph.context(state.ghost)
+        traits = [node.traits(states) for node, states in zip(graph.nodes, state.sets, strict=True)]
+        outline = state.ghost, state.sent & attention.loud(), *map(attention.essence, traits)
         other = self._by_outline.get(outline)
         self._by_outline[outline] = state
         if other is not None:

@@ -89,6 +89,9 @@ class Phase(Protocol):
         Any answer is sound. False adds runs that cannot happen, and saves states.
         """
 
+    def essence(self, traits: frozenset[Any]) -> Hashable:
+        """Return what matters now of the traits of a node's set. Any answer is sound."""
+
 
 class Outlook(NamedTuple):
     """What the search needs to know of a ghost."""

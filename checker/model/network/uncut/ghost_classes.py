@@ -4,12 +4,13 @@ Two runs that list and acknowledge the same in another order have different ghos
 the first ghost of each class, and `audit` checks that the others would have got the same verdicts.
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from functools import cache
 from random import Random
 from typing import NamedTuple, cast
 
 from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.batches import refused_keys
 from malachi_model.checker.model.network.ghosts import (
     CALLS,
     FACTS,
@@ -23,10 +24,11 @@ from malachi_model.checker.model.network.ghosts import (
 from malachi_model.checker.model.network.goals import Condition
 from malachi_model.checker.model.network.scope_lines import TOPIC
 from malachi_model.checker.model.network.truth import Call, Listing, with_new_records
-from malachi_model.checker.model.network.uncut.phases import phase_of
+from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+from malachi_model.checker.model.network.uncut.phases import TargetPhase, phase_of
 from malachi_model.checker.model.network.uncut.system import Note, TargetSystem
-from malachi_model.checker.search.covering.system import Outlook
-from malachi_model.reference.target.messages import Consume, Roll
+from malachi_model.checker.search.covering.system import Bits, Outlook
+from malachi_model.reference.target.messages import BrokerChange, Commit, Consume, Health, Roll
 from malachi_model.reference.target.values import Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
@@ -36,10 +38,6 @@ _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 
 AUDITED_STEPS = 2_000
 """If the ghosts have more steps than this, the audit is a sample."""
-
-
-class JudgesSeeMoreError(Exception):
-    """A judge looks at something that the search has left out, to be faster."""
 
 
 class Ghost(NamedTuple):
@@ -79,10 +77,19 @@ class GhostClasses:
             steps[note] = self._number(self._noted(self.values[ghost], note))
         return steps[note]
 
+    def like(self, ghosts: Bits) -> Callable[[int], bool]:
+        """Return a test for the classes that differ from one of these only by a fault."""
+
+        def is_like(number: int) -> bool:
+            faultless = self._class_of(self.values[number]._replace(faults=frozenset()))
+            return bool(ghosts & (1 << number | 1 << self._numbers.get(faultless, number)))
+
+        return cache(is_like)
+
     def audit(self) -> bool:
         """Take the steps of each class with its other ghosts too. Return whether that was all.
 
-        Raises JudgesSeeMoreError if one gets another verdict, or ends in another class.
+        Raises ReadsMoreError if one gets another verdict, or ends in another class.
         """
         random, seen = Random(0), {self.values[0]}  # noqa: S311 - a sample
         waiting = [(self.values[0], *step) for step in self._steps[0].items()]
@@ -94,7 +101,7 @@ class GhostClasses:
             before, note, number = waiting.pop(random.randrange(oldest, len(waiting)))
             after = self._noted(before, note)
             if self._numbers.get(self._class_of(after)) != number:
-                raise JudgesSeeMoreError
+                raise ReadsMoreError
             if after not in seen:
                 seen.add(after)
                 waiting += [(after, *step) for step in self._steps[number].items()]
@@ -148,7 +155,7 @@ class GhostClasses:
             for offer in source.offers(ghost.variables()[source.variable]):
                 event = offer._replace(left=None) if source.variable == CALLS else offer
                 offers |= self.system.signals.event(node, event)
-        phase = phase_of(ghost.facts, ghost.calls, self.system.scope.bounds.most_moves)
+        phase = phase_of(ghost.facts, ghost.calls, self.system.scope)
         return Outlook(offers, phase, self._rank(ghost))
 
     def _rank(self, ghost: Ghost) -> int:
@@ -162,19 +169,41 @@ class GhostClasses:
             + sum(len(span.records) for span in facts.written.values())
             + sum(1 + (call.result is not None) for call in ghost.calls.values())
             + len(facts.joined)
+            + len(facts.memberships)
             + len(ghost.faults)
         )
 
 
+class LooseGhosts(NamedTuple):
+    """The same ghosts, with loose phases."""
+
+    ghosts: GhostClasses
+
+    def after(self, ghost: int, note: int) -> int:
+        """Return the class after a step with a note."""
+        return self.ghosts.after(ghost, note)
+
+    def outlook(self, ghost: int) -> Outlook:
+        """Return what follows from a ghost."""
+        offers, phase, rank = self.ghosts.outlook(ghost)
+        assert isinstance(phase, TargetPhase)
+        return Outlook(offers, phase._replace(is_loose=True), rank)
+
+
 def _gist(call: Call, history: Sequence[Listing]) -> Hashable:
     """Return what the judges may still ask about a call."""
+    if isinstance(call.operation, BrokerChange):
+        return call.since, call.result
+    if isinstance(call.result, Health):
+        return "answered", call.result.is_healed
     index = call.since if call.result is None else call.until or 0
     commands = sum(each.cause is not None for each in history[: index + 1])
     if call.result is not None:
-        return commands, "answered", isinstance(call.result, Refusal) and call.result
+        refusal = isinstance(call.result, Refusal) and call.result
+        return commands, "answered", refusal, refused_keys(call)
     logs = history[index].topic.logs
     match call.operation:
-        case Consume():
+        case Consume() | Commit():
             ends = ((key, max(log.edge, call.promised.get(key, 0))) for key, log in logs.items())
             return commands, Map(ends)
         case Roll(range_id):

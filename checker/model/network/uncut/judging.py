@@ -4,22 +4,26 @@ Such a state stands for each combination of its nodes' states, so the answer nam
 """
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from itertools import product
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.ghosts import Facts
+from malachi_model.checker.model.network.ghosts import FAULTS, Facts
 from malachi_model.checker.model.network.goals import Condition
 from malachi_model.checker.model.network.links import Arrival, link_name
 from malachi_model.checker.model.network.truth import Truth
-from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, JudgesSeeMoreError
+from malachi_model.checker.model.network.uncut.excerpts import (
+    Latest,
+    OneCopy,
+    OneStore,
+    ReadsMoreError,
+)
+from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses
 from malachi_model.checker.model.network.uncut.rounds import Heard
 from malachi_model.checker.search.covering.node_sets import NodeSets
 from malachi_model.checker.search.covering.search import State
 from malachi_model.checker.search.covering.system import Bits, members
-from malachi_model.reference.target.store import Copy
-from malachi_model.reference.target.values import Disk, Segment, Topic
+from malachi_model.reference.target.values import Segment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import SegmentId
@@ -32,45 +36,6 @@ class Spot(NamedTuple):
     """For the indices of some nodes, the state that each is in."""
     needed: Bits = 0
     """Messages that have been sent."""
-
-
-class _Excerpt:
-    """A part of a value, which takes its place before a judge. To ask for more is an error."""
-
-    def _refuse(self, *_: object) -> NoReturn:
-        raise JudgesSeeMoreError
-
-    __getattr__ = __iter__ = __len__ = __contains__ = _refuse
-
-
-@dataclass(frozen=True)
-class _OneCopy(_Excerpt):
-    """The copies of a store, of which only one may be read."""
-
-    key: SegmentId
-    copy: Copy | None
-
-    def get(self, key: SegmentId) -> Copy | None:
-        return self.copy if key == self.key else self._refuse()
-
-
-@dataclass(frozen=True)
-class _OneStore(_Excerpt):
-    disk: Disk
-    copies: _OneCopy
-
-
-@dataclass(frozen=True)
-class _Latest(_Excerpt):
-    """The listings of a name, of which only the topic in the last may be read."""
-
-    topic: Topic
-
-    def __bool__(self) -> bool:
-        return True
-
-    def __getitem__(self, index: object) -> "_Latest":
-        return self if index == -1 else self._refuse()
 
 
 class _Case(NamedTuple):
@@ -94,6 +59,7 @@ class StateJudge:
         self._cases_of_ghost = cache(self._find_cases)
         self._cases_of_facts = cache(self._make_cases)
         self._choices = cache(self._find_choices)
+        self._faults_in = cache(self._find_faults)
         self._seen_as = cache(self._number_store)
 
     def breach_in(self, state: State) -> Spot | None:
@@ -112,6 +78,13 @@ class StateJudge:
             case.passed.add(choices)
         return None
 
+    def unseen_faults(self, state: State) -> frozenset[int]:
+        """Return the faults that may have happened in a state, whether its ghost has them or not."""
+        return frozenset().union(*map(self._faults_in, range(len(self.nodes)), state.sets))
+
+    def _find_faults(self, place: int, states: Bits) -> frozenset[int]:
+        return frozenset().union(*(self.nodes[place].states[it].faults for it in members(states)))
+
     def _states_with(
         self, state: State, key: SegmentId, stores: Sequence[int]
     ) -> Iterator[tuple[int, int]]:
@@ -127,13 +100,13 @@ class StateJudge:
             return any(each(truth, segment) is not None for each in invariants)
         except Exception as error:
             if self.ghosts.is_slim:
-                raise JudgesSeeMoreError from error
+                raise ReadsMoreError from error
             return True  # if a run gets here, its replay raises it again
 
     def _find_cases(self, ghost: int) -> list[_Case]:
         facts = self.ghosts.values[ghost].facts
         if self.ghosts.is_slim:
-            latest: Any = Map((name, _Latest(it[-1].topic)) for name, it in facts.listings.items())
+            latest: Any = Map((name, Latest(it[-1].topic)) for name, it in facts.listings.items())
             facts = replace(facts, listings=latest)
         return self._cases_of_facts(facts)
 
@@ -148,7 +121,7 @@ class StateJudge:
         """Number a store by what the judges of one segment get to see of it."""
         store = self.nodes[place].states[state].node
         if self.ghosts.is_slim:
-            store = _OneStore(store.disk, _OneCopy(key, store.copies.get(key)))
+            store = OneStore(store.disk, OneCopy(key, store.copies.get(key)))
         if store not in self._numbers:
             self._numbers[store] = len(self._stores)
             self._stores.append(store)
@@ -163,11 +136,13 @@ class GoalFinder:
         names = judge.ghosts.values[0].variables().keys()
         self._of_ghosts = [each for each in conditions if names >= {*each.reads}]
         self._others = [each for each in conditions if each not in self._of_ghosts]
+        self._reads_faults = any(FAULTS in each.reads for each in conditions)
         self._fits = cache(self._fits_ghost)
 
     def __call__(self, state: State) -> Spot | None:
         """Return where in a state the goal is reached, if anywhere."""
-        if not self._fits(state.ghost):
+        faults = self.judge.unseen_faults(state) if self._reads_faults else frozenset()
+        if not self._fits(state.ghost, faults):
             return None
         left: dict[int | None, dict[int, Bits]] = {}
         for condition in self._others:
@@ -185,8 +160,9 @@ class GoalFinder:
                 chosen[place] = min(found)
         return Spot(chosen, needed)
 
-    def _fits_ghost(self, ghost: int) -> bool:
-        values = self.judge.ghosts.values[ghost].variables()
+    def _fits_ghost(self, ghost: int, unseen_faults: frozenset[int]) -> bool:
+        known = self.judge.ghosts.values[ghost]
+        values = known._replace(faults=known.faults | unseen_faults).variables()
         return all(holds(*map(values.get, reads)) for reads, holds in self._of_ghosts)
 
     def _meeting(

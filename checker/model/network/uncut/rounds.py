@@ -8,21 +8,22 @@ replies about a segment in any order. That no other run sends more is an assumpt
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from functools import cache
+from functools import cache, partial
 from itertools import product
 from math import prod
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from malachi_model.checker.model.network.actions import Ask, Fire, Restart
+from malachi_model.checker.model.network.actions import Fire, Restart
 from malachi_model.checker.model.network.links import Arrival, Offer, take_step
 from malachi_model.checker.model.network.nodes import Node, crashed
 from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_lines import TOPIC
+from malachi_model.checker.model.network.uncut.read_cache import ReadCache, StandIn
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.covering.node_sets import MOST_IN_AN_INBOX
 from malachi_model.checker.search.covering.system import Bits, EndlessError, Signals, members
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.reference.target.messages import Inventory, Message, Send, View
+from malachi_model.reference.target.messages import CopyReport, Inventory, Message, Send, View
 from malachi_model.reference.target.values import Address, Topic
 from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
 from malachi_model.spec.maps import Map
@@ -110,9 +111,9 @@ def subject_of(message: Message) -> SegmentId | None:
     return subject if isinstance(subject, SegmentId) else None
 
 
-def _possible_segments(scope: TargetScope) -> list[SegmentId]:
-    asks = [each for each in (*scope.wiring.first, *scope.requests) if isinstance(each, Ask)]
-    ranges = 1 + sum(NEW_RANGES.get(type(each.operation), 0) for each in asks)
+def possible_segments(scope: TargetScope) -> list[SegmentId]:
+    """Return each segment that the bounds of a scope allow."""
+    ranges = 1 + sum(NEW_RANGES.get(type(each.operation), 0) for each in scope.asks)
     return [
         SegmentId(RangeId(TOPIC, Seq(number)), Seq(seq))
         for number in range(ranges)
@@ -132,7 +133,7 @@ class FreeCoordinator:
         self.calls = self.ticked = 0
         self.arrivals: dict[Arrival, Bits] = {}
         """Each message that was ever sent to it, with its events."""
-        segments = _possible_segments(system.scope) if rounds.is_by_segment else []
+        segments = possible_segments(system.scope) if rounds.is_by_segment else []
         self.shares = [Share(self, each) for each in segments] or [Share(self, None)]
 
     def events_of(self, arrival: Arrival) -> Bits:
@@ -191,6 +192,16 @@ Way = tuple[int | Fire, ...]
 """Ticks, and the numbers of events."""
 
 
+class _Masked(NamedTuple):
+    """A report, with a stand-in for each line of an inventory."""
+
+    arrival: Arrival
+    shape: int
+    """The number of an event that differs only within these lines."""
+    lines: tuple[CopyReport, ...] = ()
+    stand_ins: tuple[StandIn, ...] = ()
+
+
 class Share:
     """What a free coordinator can send about one segment, or about all."""
 
@@ -199,6 +210,10 @@ class Share:
         self._views: dict[Hashable, Arrival] = {}
         self._states: list[Node] = []
         self._numbers: dict[Node, int] = {}
+        self._shapes: dict[Hashable, int] = {}
+        self._by_reads = ReadCache[tuple[Bits, Bits]]()
+        self._masked = cache(self._mask)
+        self._informed_masked = cache(self._inform_masked)
         self.sends = cache(self._sends)
         self._informed = cache(self._inform)
         self._posted = cache(self._post)
@@ -293,12 +308,62 @@ class Share:
             choices = (chosen, *((*chosen, each) for each in slots[0]))
             results = [self._all_rounds(each, slots[1:]) for each in choices]
         else:
+            results = self._masked_rounds(chosen)
+        if not results:
             results = [(sent, 1 << state) for _, sent, state in self._rounds(chosen)]
         sends = states = 0
         for sent, reached in results:
             sends |= sent
             states |= reached
         return sends, states
+
+    def _masked_rounds(self, reports: Reports) -> list[tuple[Bits, Bits]]:
+        """Return the result of each tick, or nothing if the role does not work on stand-ins.
+
+        A tick reads few fields of the inventories, so most rounds need not be played.
+        """
+        if self.whole.rounds.repeats > 1 or not self._by_reads.is_usable:
+            return []
+        masked = [self._masked(each) for each in reports]
+        shapes = tuple([each.shape for each in masked])
+        lines = [line for each in masked for line in each.lines]
+        results = []
+        for number, tick in enumerate(self.whole.ticks):
+            result = self._by_reads.find((shapes, number), lines)
+            if result is None:
+                stand_ins = [stand_in for each in masked for stand_in in each.stand_ins]
+                play = partial(self._tick, *self._informed_masked(reports), tick)
+                result = self._by_reads.call((shapes, number), stand_ins, play)
+            if result is None or result[0] & self.system.failure:
+                return []
+            results.append(result)
+        return results
+
+    def _mask(self, event: int) -> _Masked:
+        arrival = self.system.signals.values[event].arrival
+        inventory = arrival.message
+        if not isinstance(inventory, Inventory):
+            return _Masked(arrival, event)
+        keys = sorted(inventory.copies)
+        lines = tuple(inventory.copies[key] for key in keys)
+        stand_ins = tuple(StandIn(line, self._by_reads) for line in lines)
+        copies: Any = Map(zip(keys, stand_ins, strict=True))
+        rest = arrival.sender, replace(inventory, copies=Map()), *keys
+        masked = arrival._replace(message=replace(inventory, copies=copies))
+        return _Masked(masked, self._shapes.setdefault(rest, event), lines, stand_ins)
+
+    def _inform_masked(self, reports: Reports) -> tuple[Node, Bits]:
+        if not reports:
+            return self._informed(())
+        node, sends = self._informed_masked(reports[:-1])
+        node, sent = self._step(node, self._masked(reports[-1]).arrival)
+        return node, sends | sent
+
+    def _tick(self, node: Node, sends: Bits, tick: Fire) -> tuple[Bits, Bits]:
+        self.whole.watch()
+        self.whole.ticked += 1
+        node, sent = self._step(node, tick)
+        return sends | sent, 1 << self._number(node)
 
     def _rounds(self, reports: Reports) -> Iterator[tuple[Way, Bits, int]]:
         """Yield each way to play rounds on these reports, what it sends, and its last state."""
@@ -357,7 +422,7 @@ class Share:
             self._states.append(node)
         return number
 
-    def _step(self, node: Node, event: int | Fire | Restart) -> tuple[Node, Bits]:
+    def _step(self, node: Node, event: int | Arrival | Fire | Restart) -> tuple[Node, Bits]:
         system, name = self.system, self.whole.name
         happening = system.signals.values[event].arrival if isinstance(event, int) else event
         self.whole.calls += 1

@@ -17,7 +17,8 @@ from malachi_model.checker.model.network.goals import conditions_of
 from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_runs import played
 from malachi_model.checker.model.network.uncut.dead_ends import ServiceSample
-from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, JudgesSeeMoreError
+from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, LooseGhosts
 from malachi_model.checker.model.network.uncut.judging import GoalFinder, Spot, StateJudge
 from malachi_model.checker.model.network.uncut.replaying import Replay, Replayer
 from malachi_model.checker.model.network.uncut.rounds import EFFORTS, Rounds, UndecidedError, Walk
@@ -61,6 +62,8 @@ class Method(NamedTuple):
     is_wide: bool = True
     is_slim: bool = True
     rounds: Rounds = Rounds()
+    is_loose: bool = False
+    """Whether a wide search is wider still: see `phases.TargetPhase`."""
 
 
 class _RetryError(Exception):
@@ -77,14 +80,14 @@ class _LimitError(Exception):
 def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
     """Search the model of an uncut scope, for those invariants and goals that it still has."""
     # Nothing is known of what a user's invariant reads.
-    method = Method(is_slim=scope.judges.invariants == SAFETY)
+    method = Method(is_slim=scope.judges.invariants == SAFETY, is_loose=True)
     while True:
         attempt = Attempt(scope, model, limits, method)
         try:
             return attempt.report(attempt.run())
         except _RetryError as retry:
             method = retry.method
-        except JudgesSeeMoreError:
+        except ReadsMoreError:
             method = method._replace(is_slim=False)
         except EndlessError as error:
             return attempt.report(None, _endless_text(error), has_given_up=True)
@@ -109,13 +112,16 @@ class Attempt:
         kinds = astuple(scope.judges.invariants)
         kept = (tuple(it for it in kind if it.__name__ in self.laws) for kind in kinds)
         judges = Judges(scope.layout, Invariants(*kept))
-        self.system = system = TargetSystem(scope, method.rounds, self._watch)
+        self.system = system = TargetSystem(
+            scope, method.rounds, self._watch, is_slim=method.is_slim
+        )
         self.nodes = node_sets(system, self._watch)
         conditions = [each for goal in model.goals for each in conditions_of(goal)]
         self.ghosts = GhostClasses(system, judges, conditions, is_slim=method.is_slim)
         self.judge = StateJudge(self.ghosts, self.nodes)
         self.exact = Graph(system, self.nodes, self.ghosts)
-        self.search = Search(Graph(system, self.nodes, self.ghosts, is_wide=method.is_wide))
+        ghosts = LooseGhosts(self.ghosts) if method.is_loose else self.ghosts
+        self.search = Search(Graph(system, self.nodes, ghosts, is_wide=method.is_wide))
         self.replayer = Replayer(model, system, judges)
         self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
         self.notes: list[str] = []
@@ -158,7 +164,7 @@ class Attempt:
         if state.ghost in tried or len(tried) == MOST_TRIES:
             return
         tried.add(state.ghost)
-        along = Search(self.exact, state.past)
+        along = Search(self.exact, self.ghosts.like(state.past))
         states = islice(along, MOST_STATES_ALONG) if self.method.is_wide else [state]
         found = ((each, spot) for each in states if (spot := find(each)) is not None)
         for each, spot in islice(found, MOST_TRIES):
@@ -189,6 +195,8 @@ class Attempt:
     def _retry_more_exactly(self) -> None:
         """Give up a short cut, as the search has seen something that no plain run confirms."""
         method = self.method
+        if method.is_loose:
+            raise _RetryError(method._replace(is_loose=False))
         if method.is_wide:
             raise _RetryError(method._replace(is_wide=False))
         if method.rounds.is_by_segment and self.system.free:

@@ -1,0 +1,83 @@
+"""Saves the calls of a pure function whose inputs differ only in fields that it does not read.
+
+The function gets stand-ins, which log each field that it reads. Its next read depends only on the
+values that it has got so far. So its calls form a decision tree, with the results at the leaves.
+"""
+
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, NoReturn, TypeVar
+
+from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+
+Result = TypeVar("Result")
+
+
+class StandIn:
+    """Takes the place of a value. Its fields can be read during a call, and nothing else works."""
+
+    __slots__ = ("_cache", "_value")
+
+    def __init__(self, value: object, cache: "ReadCache[Any]") -> None:
+        self._value, self._cache = value, cache
+
+    def __getattr__(self, name: str) -> object:
+        reads = self._cache.reads
+        if reads is None or name.startswith("_"):
+            self._refuse()
+        reads[id(self), name] = found = getattr(self._value, name)
+        return found
+
+    def _refuse(self, *_: object) -> NoReturn:
+        self._cache.is_usable = False
+        raise ReadsMoreError
+
+    __eq__ = __hash__ = __repr__ = _refuse
+    __class__ = property(_refuse)  # type: ignore[assignment]  # `isinstance` and `match` ask for it
+
+
+@dataclass(slots=True)
+class _Fork:
+    """The field that is read next, and what follows for each of its values."""
+
+    place: int
+    name: str
+    branches: dict[Hashable, Any] = field(default_factory=dict)
+
+
+class ReadCache(Generic[Result]):
+    """The results of one function. A key has all of its input that no stand-in has."""
+
+    def __init__(self) -> None:
+        self.is_usable = True
+        """False once a stand-in was used in another way: compared, kept or sent, for example."""
+        self.reads: dict[tuple[int, str], Hashable] | None = None
+        self._trees: dict[Hashable, Any] = {}
+
+    def find(self, key: Hashable, values: Sequence[object]) -> Result | None:
+        """Return the result of an earlier call that has read just what these values have too."""
+        found = self._trees.get(key)
+        while type(found) is _Fork:
+            found = found.branches.get(getattr(values[found.place], found.name))
+        return found
+
+    def call(
+        self, key: Hashable, stand_ins: Sequence[StandIn], function: Callable[[], Result]
+    ) -> Result | None:
+        """Call the function, which reads these stand-ins. Return None if it needs real values."""
+        self.reads = reads = {}
+        try:
+            result = function()
+        except ReadsMoreError:
+            self.is_usable = False
+        finally:
+            self.reads = None
+        if not self.is_usable:
+            return None
+        places, branches = [id(each) for each in stand_ins], self._trees
+        for (identity, name), value in reads.items():
+            if key not in branches:
+                branches[key] = _Fork(places.index(identity), name)
+            branches, key = branches[key].branches, value
+        branches[key] = result
+        return result
