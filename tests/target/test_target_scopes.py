@@ -8,6 +8,7 @@ from malachi_model.checker.model.network.bounds import Bounds, LineError
 from malachi_model.checker.model.network.ghosts import SAFETY
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.operator_invariants import OPERATOR_INVARIANTS
 from malachi_model.checker.model.network.random_runs import play_script
 from malachi_model.checker.model.network.scope_model import build_model
 from malachi_model.checker.model.network.scope_runs import harm_of, run_of
@@ -74,7 +75,7 @@ def test_a_scope_has_goals_and_every_invariant_of_safety(scope):
     check_contract(model)
     assert model.goals
     assert {law.name for law in (*model.laws, *model.step_laws)} == {
-        each.__name__ for each in SAFETY_INVARIANTS
+        each.__name__ for each in SAFETY_INVARIANTS if each not in OPERATOR_INVARIANTS
     }
 
 
@@ -183,6 +184,8 @@ def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
         ({"requests": ("p1 asks f2 to produce a",)}, "names f2, where one of f1 belongs"),
         ({"requests": ("p1 asks f1 to fly",)}, "has no operation"),
         ({"requests": ("p1 asks f1 to roll r0",)}, "a word such as t/r0"),
+        ({"requests": ("o1 asks f1 to add b2",)}, "raise `newcomers`"),
+        ({"requests": ("o1 asks f1 to retire b2",)}, "names b2, where one of b1 belongs"),
         ({"requests": ("f1 ticks",)}, "is no request"),
         ({"faults": ("b1 explodes",)}, "is no action"),
         ({"first": ("b1 finds t/r0/s0 damaged",)}, "cannot happen"),

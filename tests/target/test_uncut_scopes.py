@@ -4,20 +4,28 @@ import json
 from dataclasses import dataclass, fields, replace
 from itertools import combinations, product
 from typing import get_args
+from unittest.mock import ANY
 
 import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.network.ghosts import SAFETY
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.random_runs import play_script
 from malachi_model.checker.model.network.scope_model import build_model
-from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, harm_of, run_of
+from malachi_model.checker.model.network.scope_runs import (
+    IN_RUNS_ONLY,
+    THEN_SERVICE,
+    harm_of,
+    run_of,
+)
 from malachi_model.checker.model.network.uncut import phases
-from malachi_model.checker.model.network.uncut.ghost_classes import ReadsMoreError
+from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+from malachi_model.checker.model.network.uncut.rounds import Share
 from malachi_model.checker.model.network.uncut.searching import Attempt, Method
 from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
 from malachi_model.checker.model.scopes.naming import scope_entries
@@ -31,15 +39,20 @@ from malachi_model.checker.search.report import Limits
 from malachi_model.checker.search.traces import confirm_moves
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit
-from malachi_model.reference.target import coordinator, store
+from malachi_model.reference.target import coordinator, frontend, store
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import (
     Absent,
+    CopyReport,
     Fence,
+    Health,
     Inventory,
     Locate,
     Operation,
+    Produce,
+    Response,
     Send,
+    Status,
     Tail,
 )
 from malachi_model.spec.commands import BindTopicPolicy
@@ -88,6 +101,10 @@ SMALL = {
     "timeout": uncut("o1 asks f2 to delete t", timeout=2, ticks=("f2 ticks", "f2 ticks")),
     "vnodes": uncut("o1 asks f2 to add v2", "r1 asks f1 to commit 0:1 in t/r0", vnodes=2),
     "ticks": uncut(coordinators=1, ticks=("c1 ticks", "c1 ticks and suspects b1")),
+    "reminder": uncut(PRODUCE, ticks=("b1 ticks",)),
+    "proposal": uncut(PRODUCE, first=(), patience=1, ticks=("v1 ticks",), faults=("v1 restarts",)),
+    "members": uncut("o1 asks f2 to add b3", "o2 asks f1 to retire b1", newcomers=1),
+    "health": uncut("o1 asks f2 to check the health", faults=("b1 finds t/r0/s0 damaged",)),
     "free": uncut(brokers=1, coordinators=1, retention_max_bytes=0),
 }
 
@@ -123,6 +140,7 @@ def test_the_exact_search_reaches_the_node_states_of_the_plain_one_and_the_wide_
     assert len(expected) > 4
     assert reached(exact) == expected
     assert reached(attempt(SMALL[name], Method(is_slim=False))) >= expected
+    assert reached(attempt(SMALL[name], Method(is_slim=False, is_loose=True))) >= expected
 
 
 def short_copy_locates(node, event):
@@ -233,6 +251,61 @@ def test_a_coordinator_that_rounds_do_not_explain_is_undecided():
     assert (report.verdict, "rounds" in report.stopped_by) == ("unfinished", True)
 
 
+def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
+    def sent_and_ticks():
+        made = attempt(uncut(PRODUCE, coordinators=1, most_segments=1), Method())
+        values = made.system.signals.values
+        sent = {frozenset(values[it] for it in members(state.sent)) for state in made.search}
+        return sent, made.system.free["c1"].ticked
+
+    sent, ticks = sent_and_ticks()
+    monkeypatch.setattr(Share, "_masked_rounds", lambda _share, _reports: [])
+    all_sent, all_ticks = sent_and_ticks()
+
+    assert sent == all_sent
+    assert ticks < all_ticks
+
+
+FENCED = CopyReport(Status.FENCED, 1, ANY, 0)
+
+
+@pytest.mark.parametrize(
+    "is_special",
+    [
+        lambda line: line.status is Status.FENCED,
+        lambda line: line == FENCED,
+        lambda line: isinstance(line, CopyReport) and line.status is Status.FENCED,
+        lambda line: replace(line, end=0).status is Status.FENCED,
+    ],
+    ids=["field", "equality", "class", "copy"],
+)
+def test_a_coordinator_may_use_the_lines_of_an_inventory_in_any_way(is_special):
+    def hasty(node, event):
+        if isinstance(event, Tick):
+            for inventory in node.inventories.values():
+                for key, line in inventory.copies.items():
+                    if is_special(line):
+                        return node, (Send(inventory.disk.broker, store.Remove(key, None)),)
+        return coordinator.step(node, event)
+
+    assert searched(WATCHED, coordinator=hasty).trace.law.name == "no_acknowledged_record_is_lost"
+
+
+def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them():
+    def stale(node, event):
+        operation = getattr(message_of(event), "operation", None)
+        after, sends = frontend.step(node, event)
+        if operation and not isinstance(operation, Produce) and "t" in node.views:
+            return frontend.use_view(after, after.jobs[event.message.request], node.views["t"])
+        return after, sends
+
+    asked = PRODUCE, "p1 asks f2 to delete t", "p1 asks f1 to describe t"
+
+    trace = searched(uncut(*asked, brokers=1), frontend=stale).trace
+
+    assert trace.law.name == "an_answer_was_true_during_its_request"
+
+
 # Judges that see more.
 
 
@@ -274,13 +347,33 @@ def test_a_program_checks_its_own_invariant():
     assert "shortest" not in str(result)
 
 
-# Dead ends.
+# Dead ends, and what only a run shows.
 
 
-def test_two_lost_disks_before_the_first_head_lead_to_no_dead_end():
-    report = searched(listed("target-bereft-open-disk"))
+@pytest.mark.parametrize("defect", ["T78", "T71"], ids=["no-probe", "blank-disk-answers"])
+def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
+    roles = target_defect_named(defect).roles
 
-    assert report.verdict == "holds"
+    trace = search(build_model("test", listed("target-bereft-open-disk"), roles)).trace
+
+    assert trace.remark == THEN_SERVICE
+    assert any("loses its disk" in move.label for move in trace.moves)
+
+
+def test_a_yes_of_health_that_comes_too_early_is_a_counterexample():
+    def hopeful(node, event):
+        after, sends = frontend.step(node, event)
+        if isinstance(report := message_of(event), Inventory) and sends:
+            return after, (Send("o1", Response(report.request, Health(()))),)
+        return after, sends
+
+    bounds = listed("target-wiped-health-damage")
+    model = build_model("test", replace(bounds, service_samples=0), Roles(frontend=hopeful))
+
+    trace = search(model).trace
+
+    assert (trace.law.name, trace.remark) == ("an_answer_on_health_is_true", IN_RUNS_ONLY)
+    assert "lists the lost disk b1" in harm_of(model, trace)
 
 
 def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():

@@ -22,6 +22,8 @@ PLAYED = "steps played"
 """The only variable of a model that has one run."""
 THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
 """The remark of a counterexample that leads to a dead end."""
+IN_RUNS_ONLY = "This invariant is judged in some runs of the scope, and not in each state."
+"""The remark of a counterexample that only the judge of the random runs can see."""
 
 
 class FailedRunRule:
@@ -112,7 +114,8 @@ def _action_for(happening: Happening, player: Player) -> Action:
 
 def harm_of(model: Model, trace: Trace) -> str:
     """Say in words what breaks the invariant at the end of a counterexample."""
-    if isinstance(model.steps[0].rule, FailedRunRule) or trace.remark == THEN_SERVICE:
+    is_of_a_run = trace.remark in {THEN_SERVICE, IN_RUNS_ONLY}
+    if is_of_a_run or isinstance(model.steps[0].rule, FailedRunRule):
         return dict(run_of(model, trace).player.breaches)[trace.law.name]
     judges = _wiring_of(model).judges
     states: list[Mapping[str, Any]] = [trace.initial, *(move.parts for move in trace.moves)]

@@ -1,11 +1,20 @@
-"""Demands service from a sample of a scope's states, on the plain network and without bounds."""
+"""Demands service from a sample of a scope's states, on the plain network and without bounds.
 
+There the judge of the random runs also sees the invariants that need the order of events.
+"""
+
+from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
 from malachi_model.checker.model.network.ghosts import title_of
 from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.scope_runs import THEN_SERVICE, played, served
+from malachi_model.checker.model.network.scope_runs import (
+    IN_RUNS_ONLY,
+    THEN_SERVICE,
+    played,
+    served,
+)
 from malachi_model.checker.model.network.statements import invariant_named
 from malachi_model.checker.model.network.uncut.replaying import Replay, Replayer
 from malachi_model.checker.search.covering.search import Graph
@@ -42,13 +51,25 @@ class ServiceSample:
         self.due += run.was_due
         if not run.broken - self.left_out:
             return None
-        name = min(run.broken - self.left_out)
-        replay = self.replayer.shrunk(replay, lambda it: name in self._served(it).broken)
+        return self.breach_in(replay) or self._trace(replay, self._served, THEN_SERVICE)
+
+    def breach_in(self, replay: Replay) -> Trace | None:
+        """Return a counterexample if the judge of the random runs objects to a run itself."""
+        return self._trace(replay, self._played, IN_RUNS_ONLY)
+
+    def _trace(self, replay: Replay, play: Callable[[Replay], Run], remark: str) -> Trace | None:
+        name = min(play(replay).broken - self.left_out, default=None)
+        if name is None:
+            return None
+        replay = self.replayer.shrunk(replay, lambda shorter: name in play(shorter).broken)
         law = LawReport(*title_of(invariant_named(name)), "broken")
-        return Trace(self.replayer.model.initial, replay.moves, law, remark=THEN_SERVICE)
+        return Trace(self.replayer.model.initial, replay.moves, law, remark=remark)
+
+    def _played(self, replay: Replay) -> Run:
+        return played(self.replayer.system.scope.wiring, replay.happenings)
 
     def _served(self, replay: Replay) -> Run:
-        return served(played(self.replayer.system.scope.wiring, replay.happenings))
+        return served(self._played(replay))
 
     def __str__(self) -> str:
         return (

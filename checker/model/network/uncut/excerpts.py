@@ -30,11 +30,14 @@ class OneCopy(_Excerpt):
     copy: Copy | None
 
     def get(self, key: SegmentId) -> Copy | None:
+        """Return that copy, if the store has it."""
         return self.copy if key == self.key else self._refuse()
 
 
 @dataclass(frozen=True)
 class OneStore(_Excerpt):
+    """A store, of which only the disk and one copy may be read."""
+
     disk: Disk
     copies: OneCopy
 

@@ -79,7 +79,7 @@ class StateJudge:
         return None
 
     def unseen_faults(self, state: State) -> frozenset[int]:
-        """Return the faults that may have happened in a state, whether its ghost has them or not."""
+        """Return the faults that may have happened in a state, even if its ghost lacks them."""
         return frozenset().union(*map(self._faults_in, range(len(self.nodes)), state.sets))
 
     def _find_faults(self, place: int, states: Bits) -> frozenset[int]:

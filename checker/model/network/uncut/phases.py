@@ -58,7 +58,7 @@ class TargetPhase(NamedTuple):
     movable: frozenset[Segment]
     """The sealed segments, as long as the scope allows another move."""
     last_ends: frozenset[tuple[SegmentId, int]]
-    """The heads that have each batch that they can ever get, with their ends."""
+    """The segments that have each batch that they can ever get, with their ends."""
     rolling: frozenset[Address]
     """The frontends at which a roll is under way."""
     expects_reads: bool
@@ -90,7 +90,7 @@ class TargetPhase(NamedTuple):
         arrival = event.arrival if isinstance(event, Heard) else event
         return not isinstance(arrival, Arrival) or self._binds(arrival.sender, arrival.message)
 
-    def _binds(self, sender: Address, message: Message) -> bool:
+    def _binds(self, sender: Address, message: Message) -> bool:  # noqa: PLR0911 - one case for each kind
         is_about_a_head = subject_of(message) in self.heads
         match message:
             case Inventory():
@@ -104,7 +104,10 @@ class TargetPhase(NamedTuple):
             case Stored() | Served() if self.is_loose:
                 # A primary that forgot them would tell a later reader less.
                 return is_about_a_head and self.expects_reads
-            case Append() | Absent() | Holds() | Fenced() | Stored() | Served():
+            case Holds(segment, _, end):
+                # The primary sends on from there, also after a seal.
+                return is_about_a_head or (segment.id, end) not in self.last_ends
+            case Append() | Absent() | Fenced() | Stored() | Served():
                 return is_about_a_head
             case _:
                 return type(message).__name__ not in HARMLESS
@@ -145,7 +148,7 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
     sealed = [segment for segment in listed if segment.seal is not None]
     heads = frozenset(segment.id for segment in listed if segment.seal is None)
     contents = {segment.id: truth.content(segment) for segment in truth.segments_ever(TOPIC)}
-    may_move = sum(segment.moves for segment in listed) < scope.bounds.most_moves
+    given = {**contents, **facts.written}
 
     coming = [ask for ask in scope.asks if ask.request not in calls]
     waiting = [it for it in scope.asks if it.request in calls and calls[it.request].result is None]
@@ -156,9 +159,9 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
     return TargetPhase(
         written=Map((key, len(span.records)) for key, span in facts.written.items()),
         heads=heads,
-        movable=frozenset(sealed if may_move else ()),
+        movable=frozenset(each for each in sealed if each.moves < scope.bounds.most_moves),
         last_ends=frozenset(
-            (key, contents[key].end) for key in heads if undecided <= {*contents[key].requests}
+            (key, span.end) for key, span in given.items() if undecided <= {*span.requests}
         ),
         rolling=frozenset(ask.frontend for ask in waiting if isinstance(ask.operation, Roll)),
         expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in coming),

@@ -6,6 +6,7 @@ values that it has got so far. So its calls form a decision tree, with the resul
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Any, Generic, NoReturn, TypeVar
 
 from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
@@ -16,16 +17,17 @@ Result = TypeVar("Result")
 class StandIn:
     """Takes the place of a value. Its fields can be read during a call, and nothing else works."""
 
-    __slots__ = ("_cache", "_value")
+    __slots__ = ("_cache", "_value", "serial")
 
     def __init__(self, value: object, cache: "ReadCache[Any]") -> None:
         self._value, self._cache = value, cache
+        self.serial = next(cache.serials)
 
     def __getattr__(self, name: str) -> object:
         reads = self._cache.reads
         if reads is None or name.startswith("_"):
             self._refuse()
-        reads[id(self), name] = found = getattr(self._value, name)
+        reads[self.serial, name] = found = getattr(self._value, name)
         return found
 
     def _refuse(self, *_: object) -> NoReturn:
@@ -52,6 +54,7 @@ class ReadCache(Generic[Result]):
         self.is_usable = True
         """False once a stand-in was used in another way: compared, kept or sent, for example."""
         self.reads: dict[tuple[int, str], Hashable] | None = None
+        self.serials = count()
         self._trees: dict[Hashable, Any] = {}
 
     def find(self, key: Hashable, values: Sequence[object]) -> Result | None:
@@ -74,10 +77,10 @@ class ReadCache(Generic[Result]):
             self.reads = None
         if not self.is_usable:
             return None
-        places, branches = [id(each) for each in stand_ins], self._trees
-        for (identity, name), value in reads.items():
+        places, branches = [each.serial for each in stand_ins], self._trees
+        for (serial, name), value in reads.items():
             if key not in branches:
-                branches[key] = _Fork(places.index(identity), name)
+                branches[key] = _Fork(places.index(serial), name)
             branches, key = branches[key].branches, value
         branches[key] = result
         return result

@@ -125,6 +125,7 @@ class Attempt:
         self.replayer = Replayer(model, system, judges)
         self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
         self.notes: list[str] = []
+        self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
         """For each goal, and for a breach, the ghosts at which a run to it was looked for."""
 
@@ -154,7 +155,7 @@ class Attempt:
         if self.method.is_slim:
             extent = "all their steps" if self.ghosts.audit() else "a sample of their steps"
             self.notes.append(f"the judges treat joined histories alike, on {extent}")
-        return self._dead_end()
+        return self._judge_runs()
 
     def _runs_to(
         self, sought: Goal | None, find: Callable[[State], Spot | None], state: State
@@ -176,8 +177,11 @@ class Attempt:
                 del self.unreached[goal]
 
     def _is_reached(self, goal: Goal, state: State) -> bool:
-        replays = self._runs_to(goal, self.unreached[goal], state)
-        return any(goal.reached(*(each.last[name] for name in goal.reads)) for each in replays)
+        for replay in self._runs_to(goal, self.unreached[goal], state):
+            if goal.reached(*(replay.last[name] for name in goal.reads)):
+                self._runs_to_goals.append(replay)
+                return True
+        return False
 
     def _counterexample(self, state: State) -> Trace | None:
         replays = self._runs_to(None, self.judge.breach_in, state)
@@ -221,9 +225,13 @@ class Attempt:
                 raise _RetryError(self.method._replace(rounds=rounds))
         raise UndecidedError(f"a run of {missed[0].name} that is not made of rounds")
 
-    def _dead_end(self) -> Trace | None:
+    def _judge_runs(self) -> Trace | None:
+        """Judge what no state shows: on the run to each goal, and on the samples of service."""
         left_out = _names_of(SAFETY).difference(self.laws)
         sample = ServiceSample(self.exact, self.replayer, left_out)
+        for replay in self._runs_to_goals:
+            if (trace := sample.breach_in(replay)) is not None:
+                return trace
         for _ in range(self.scope.bounds.service_samples):
             self._watch()
             if (trace := sample.try_another()) is not None:
