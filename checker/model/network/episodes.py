@@ -6,6 +6,7 @@ after the other. Meanwhile a few messages are held back, and old ones arrive onc
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import nullcontext
 from itertools import count, product
 
 from malachi_model.checker.model.network.actions import (
@@ -53,8 +54,8 @@ class Episodes:
         self.mix = mix
         self.workload = mix.workload(dice, player.truth)
         self.workload.batches = dice.choice(BATCHES)
-        if "reshape" in mix.focus.opening and dice.chance(0.25):
-            self.workload.batches = BATCHES[-1]  # a child has to pass many records of its parent
+        if "reshape" in mix.opening and dice.chance(0.35):
+            self.workload.batches = (1, 2, 40, 70)  # a child has to pass many records of its parent
         self.victims = Victims(dice, player, mix)
         self.traffic = Traffic(dice, player, mix.slow)
         self.script = self.traffic.script
@@ -74,7 +75,7 @@ class Episodes:
             Episodes._ask_twice: 15 * focus.asking,
             Episodes._ask_at_once: 8 * focus.asking,
             Episodes._ask_around_a_write: 10 * focus.asking,
-            Episodes._ask_and_renew_heads: 0.7,
+            Episodes._ask_and_renew_heads: 1.5 if self._spares() else 0.4,
             Episodes._ask_into_an_outage: 0.5,
             Episodes._ask_in_series: 0.4,
             Episodes._tick_the_stores: 1.0,
@@ -104,13 +105,15 @@ class Episodes:
         dice = self.dice
         if dice.chance(0.4):
             dice.choice((self._partition, self._write_to_a_minority))()
-        for kind in self.mix.opening * dice.choice((0, 1, 1, 2)):
-            self._ask_and_overtake(kind)
+        with self.traffic.mostly_calm() if dice.chance(0.5) else nullcontext():
+            for kind in self.mix.opening * dice.choice((0, 1, 1, 2)):
+                self._ask_and_overtake(kind)
         if self.layout.settings.replicas > 2:  # noqa: PLR2004 - one may go
             if self.mix.trusts_health:
                 self._lose_brokers_by_health()
             elif dice.chance(0.15 + 0.15 * self._spares()):
-                self._lose_brokers_in_turn()
+                with self.traffic.mostly_calm():
+                    self._lose_brokers_in_turn()
         self._play_episodes(max(100, dice.randint(250, 720) - len(self.script)))
         self._end_faults()
 
@@ -170,7 +173,7 @@ class Episodes:
             dice.getrandbits(32),
             mix.names,
             mix.kinds,
-            cuts_off_a_primary=dice.chance(0.1),
+            cuts_off_a_primary=dice.chance(0.2),
             limits_links=dice.chance(0.8 if "reshape" in mix.kinds else 0.1),
             demands_causes=False,
         )
@@ -249,8 +252,11 @@ class Episodes:
 
     def _ask(self, wanted: Operation | str | None = None) -> None:
         self.traffic.draw_anew()
-        self._send(wanted)
+        request = self._send(wanted)
         self.traffic.flow()
+        if self.player.truth.calls[request].result is None and self.dice.chance(0.3):
+            self.traffic.draw_anew()
+            self._tick_the_stores()  # one held message may keep all later batches waiting
 
     def _ask_and_overtake(self, kind: str | None = None) -> None:
         """Let a client ask. If its request gets stuck on the way, the cluster often goes on."""
@@ -275,8 +281,9 @@ class Episodes:
         late = traffic.held[earlier:]
         if dice.chance(0.5):
             self._let_time_out(frontend)
-        for _ in range(dice.randint(1, 3)):
-            self._ask(dice.choice((kind, kind, "consume", None)))
+        with self.traffic.mostly_calm():
+            for _ in range(dice.randint(1, 3)):
+                self._ask(dice.choice((kind, kind, "consume", None)))
         if dice.chance(0.5):
             self._tick([frontend], self._suspects())
         traffic.release(late)
@@ -288,7 +295,8 @@ class Episodes:
         """
         dice, traffic = self.dice, self.traffic
         if dice.chance(0.5):
-            self._roll()
+            with self.traffic.mostly_calm():
+                self._roll()
         kind = dice.choice(self.workload.kinds)
         # No answer depends more on the next write than that to a consumer which has caught up.
         wanted = kind if dice.chance(0.5) else self.workload.read_of_the_end(lag=0)
@@ -297,8 +305,9 @@ class Episodes:
         traffic.flow(dice.choice((2, 2, 4, dice.randint(1, 8))))  # mostly, a reply is under way
         traffic.hold_all()
         late = traffic.held[earlier:]
-        for write in dice.choice((["produce"], ["produce"], ["roll", "produce"], [kind, None])):
-            self._ask(write)
+        with self.traffic.mostly_calm():
+            for write in dice.choice((["produce"], ["produce"], ["roll", "produce"], [kind, None])):
+                self._ask(write)
         if dice.chance(0.75) or frontend in self.network.stopped:
             self._send(first, frontend)
         else:
@@ -310,10 +319,11 @@ class Episodes:
         """Follow any request with a roll and a produce: much shows only in the next head."""
         dice = self.dice
         kind = dice.choice(kinds_for(self.layout, PLACING if dice.chance(0.6) else KINDS))
-        for _ in range(dice.randint(1, 3)):
-            self._ask(kind)
-            self._roll()
-            self._ask("produce")
+        with self.traffic.mostly_calm():
+            for _ in range(dice.randint(1, 3)):
+                self._ask(kind)
+                self._roll()
+                self._ask("produce")
 
     def _ask_into_an_outage(self) -> None:
         """Let a long outage begin at any point of a request."""
@@ -331,9 +341,10 @@ class Episodes:
         dice = self.dice
         other = dice.choice(self.workload.kinds)
         kinds = dice.choice((["produce"], ["produce", other], [other]))
-        for kind in kinds * (dice.choice((6, 6, 10, 18)) // len(kinds)):
-            self._send(kind)
-            self.traffic.flow()
+        with self.traffic.mostly_calm():
+            for kind in kinds * (dice.choice((6, 6, 10, 18)) // len(kinds)):
+                self._send(kind)
+                self.traffic.flow()
         self._repeat()
 
     def _roll(self) -> None:
@@ -405,9 +416,10 @@ class Episodes:
     def _suspect_in_turn(self) -> None:
         """Let coordinators suspect one broker after the other, so that moves undo each other."""
         dice = self.dice
-        if not any(self.player.truth.listed()):
-            self._ask("produce")
-        self._roll()
+        with self.traffic.mostly_calm():
+            if not any(self.player.truth.listed()):
+                self._ask("produce")
+            self._roll()
         for _ in range(dice.randint(2, 3)):
             self.traffic.draw_anew()
             coordinator, suspects = dice.choice(self.layout.coordinators), self._suspects(1)

@@ -71,7 +71,7 @@ READING = Focus(
     asking=0.14,
     coordinating=0.3,
     produce_weight=5,
-    opening=("keys", "reshape", "produce", "keys"),
+    opening=("produce", "reshape", "keys", "produce"),
 )
 HEALING = Focus(
     kinds=("roll",),

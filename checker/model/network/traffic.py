@@ -4,7 +4,8 @@ No kind of message is named here, so a new one gets the same trouble as all othe
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.network.actions import Action, Deliver, Fire, MessageId
@@ -43,6 +44,7 @@ class Traffic:
         """How many messages a link carries between two ticks."""
         self._carried: Counter[Link] = Counter()
         self._holding = dice.choice((0.02, 0.06, 0.12))
+        self._is_calm = False
         self._echoing = dice.choice((0, 0, 0.1, 0.3))
         """How often a message is followed by an earlier one of its request."""
         self._moving: list[MessageId] = []
@@ -117,6 +119,13 @@ class Traffic:
         """Draw anew which kinds of messages are held from now on."""
         self._fates.clear()
 
+    @contextmanager
+    def mostly_calm(self) -> Iterator[None]:
+        """Mostly hold no kind of message in a block, so that a series of requests gets through."""
+        was_calm, self._is_calm = self._is_calm, self.dice.chance(0.75)
+        yield
+        self._is_calm = was_calm
+
     def _is_held(self, message_id: MessageId) -> bool:
         dice, (sender, to, kind, _) = self.dice, message_id
         if kind not in self._fates:
@@ -126,7 +135,9 @@ class Traffic:
             self._fates[kind] = self._draw_receivers() if dice.chance(rate) else ()
         if to in self.lagging and sender in self.brokers and dice.chance(0.97):
             return True
-        return (sender, to) in self.cut or (to in self._fates[kind] and dice.chance(0.9))
+        if (sender, to) in self.cut:
+            return True
+        return not self._is_calm and to in self._fates[kind] and dice.chance(0.9)
 
     def _draw_receivers(self) -> Collection[Address]:
         """Draw all nodes, or all but one or two brokers."""
