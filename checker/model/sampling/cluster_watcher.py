@@ -45,6 +45,8 @@ class History(NamedTuple):
 class ClusterWatcher:
     """Plays runs of the cluster, and compares each step with the recorded rules."""
 
+    arranged_runs = 0
+
     def __init__(self, sampler: ClusterSampler, edit: RuleEdit) -> None:
         self._sampler, self._edit = sampler, edit
         self._current = ClusterCopy(edit.current, sampler.repairs)

@@ -21,6 +21,8 @@ ROUND = 50
 """How many runs are chosen at once."""
 FRESH = 0.3
 """The share of the runs that begin with a new seed, once there is a place to go back to."""
+ARRANGED = 0.3
+"""The share of the runs that are arranged ones, until each of them has been played."""
 WITHOUT_DIFFERENCE = 0.15
 """The share of the others that go back to where edited code has given its recorded result."""
 MOST_TURNS = 4
@@ -45,6 +47,8 @@ class Trial(NamedTuple):
     turns: tuple[Turn, ...] = ()
     history: Any = None
     """The `history` of the run that the last turn leaves."""
+    arranged: int | None = None
+    """The number of the arranged run that takes the place of the seed's."""
 
 
 class Place(NamedTuple):
@@ -84,6 +88,9 @@ class Observation(NamedTuple):
 
 class Watcher(Protocol):
     """Plays the runs of one protocol, and compares them with the recorded rules."""
+
+    arranged_runs: int
+    """How many runs it has that are arranged to reach a race."""
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
@@ -150,6 +157,7 @@ class NearEdit:
         self._next_seed = first_seed
         self._dice = Random(first_seed)  # noqa: S311 - it has to repeat
         self._differing, self._others = _Places(self._dice), _Places(self._dice)
+        self._unplayed = list(reversed(range(watcher.arranged_runs)))
 
     def play_round(self, most: int, workers: int) -> None:
         """Play the next runs, up to the first that breaks an invariant, or an interrupt."""
@@ -166,8 +174,11 @@ class NearEdit:
                         return
 
     def next_trial(self) -> Trial:
-        """Draw a run: one that goes back to a place, or that of the next seed."""
+        """Draw a run: an arranged one, one that goes back to a place, or that of the next seed."""
         dice, differing, others = self._dice, self._differing, self._others
+        if self._unplayed and dice.random() < ARRANGED:
+            self._next_seed += 1
+            return Trial(self._next_seed - 1, arranged=self._unplayed.pop())
         if dice.random() >= FRESH:
             if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):
                 return differing.draw()

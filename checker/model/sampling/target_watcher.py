@@ -8,9 +8,11 @@ steps, and finds the states that are one event away from a place at which the ed
 import pickle
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import fields, replace
+from functools import cache
 from random import Random
 from typing import Any, NamedTuple, get_args
 
+from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import nodes
 from malachi_model.checker.model.network.actions import (
     Action,
@@ -81,6 +83,7 @@ class TargetWatcher:
 
     def __init__(self, edit: RuleEdit, roles: Roles) -> None:
         self._edit, self._roles = edit, roles
+        self.arranged_runs = len(_arrangements())
         self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
         self._affected = _affected_roles(edit)
         self._durability = {
@@ -262,7 +265,19 @@ def _formed(rule: Callable[..., Node], settings: Settings, name: str) -> tuple[N
     return rule(settings, name), ()
 
 
+@cache
+def _arrangements() -> Sequence[Arrangement]:
+    """Return the runs of the seeded defects. Each reaches the race that one guard is there for."""
+    try:
+        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - it may fail
+    except (ImportError, AttributeError):
+        return ()  # A defect names what the edit has removed. The check of the defects says so.
+    return list(dict.fromkeys(defect.shown_in for defect in TARGET_DEFECTS))
+
+
 def _play(trial: Trial, roles: Roles) -> Run:
+    if not trial.turns and trial.arranged is not None:
+        return _arrangements()[trial.arranged].play_for_harm(roles)
     if not trial.turns:
         return play_seed(trial.seed, roles)
     turn = trial.turns[-1]

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
 from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
-from malachi_model.checker.model.network.random_runs import Run
+from malachi_model.checker.model.network.random_runs import Run, play_script
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
@@ -42,6 +42,18 @@ class Arrangement:
             self.arrange(stage)
             was_due = stage.end_faults(Serve(0, (TOPIC,)))
         return Run(stage.player, tuple(stage.script), was_due)
+
+    def play_for_harm(self, roles: Roles) -> Run:
+        """Play as much of the run as another design allows, and judge only the promises."""
+        stage = Stage(self.layout, roles)
+        # The arrangement may expect anything of the roles. Their own errors come again below.
+        with playing(stage.player, "an arranged run"), suppress(Exception):
+            self.arrange(stage)
+        script = [
+            replace(line, demands_causes=False) if isinstance(line, Serve) else line
+            for line in (*stage.script, Serve(0, (TOPIC,)))
+        ]
+        return play_script(self.layout, script, roles)
 
 
 def arranged(**settings: Any) -> Callable[[Callable[[Stage], None]], Arrangement]:  # noqa: ANN401 - of `small_layout`
