@@ -5,7 +5,8 @@
 A walk begins with calls of a script or a random run of the cluster, or in a drawn cluster. Then it
 grows move by move: of several drawn moves, it takes the one that covers most for its time
 (`conditions.py`, `circumstances.py`). At last each mutant that survives is tried on the openings
-and moves that were not taken, and one that kills it becomes a walk too.
+and moves that were not taken, and one that kills it becomes a walk too. The last
+walks have real values (`real_walks.py`).
 
 It takes about five CPU minutes. `--survivors` builds nothing, and prints the mutants that pass the
 shipped scenarios and walks.
@@ -21,6 +22,7 @@ from random import Random
 
 from bench.checkouts import ROOT
 from bench.conditions import OF_FRONTEND, OF_VIEW, Visit, places_in, watching
+from bench.real_walks import real_walks
 from bench.walk_draft import Coverage, Draft, MadeCall
 from bench.walk_moves import Mover, drawn_moves
 from bench.walk_mutants import Killers, MutatedFrontend, frontend_mutants, survivors_of
@@ -250,7 +252,7 @@ def build() -> None:
     mutants = survivors_of(every, drafts)
     killers = killing_drafts(builder, mutants)
     found += (shortest_killer(draft, mutant) for draft, mutant in killers.items())
-    found = [*map(without_reads_below_a_copy, found)]
+    found = [*map(without_reads_below_a_copy, found), *real_walks()]
     named = [replace(each, id=f"{PREFIX}{number}") for number, each in enumerate(found, 1)]
     lines = [json.dumps(line, separators=(",", ":")) for it in named for line in encode_walk(it)]
     (ROOT / "checker" / "conform" / FILE).write_text("\n".join(lines) + "\n", "utf-8")

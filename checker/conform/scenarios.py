@@ -270,8 +270,19 @@ def to_case_steps(step: Step) -> Iterator[CallStep]:
             raise UnwritableError("a case cannot load, copy or inspect a broker's state")
 
 
+def has_plain_records(step: BrokerCall) -> bool:
+    """Return whether a case can hold a call's records: it has only text, and no timestamps."""
+    for record in step.args.get("records", ()):
+        texts = [record.key or b"", record.value, *(it for pair in record.headers for it in pair)]
+        if record.timestamp or any(it.decode(errors="ignore").encode() != it for it in texts):
+            return False
+    return True
+
+
 def to_case_call(step: BrokerCall) -> CallStep:
-    """Convert a scenario's call to a case step."""
+    """Convert a scenario's call to a case step. Raises UnwritableError."""
+    if not has_plain_records(step):
+        raise UnwritableError("a case cannot hold binary records or timestamps")
     if step.op == "domain_violations_over":
         return CallStep(step.broker, "domain_violations", {"over": "authority"})
     args = write_args(ARGUMENTS[step.op], step.args)

@@ -13,7 +13,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
-from malachi_model.checker.conform.scenarios import BY_OTHERS, Scenario
+from malachi_model.checker.conform.scenarios import BY_OTHERS, Scenario, has_plain_records
 from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf
 from malachi_model.checker.model.calls.environment import Injected, new_backend
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
@@ -91,7 +91,8 @@ def _decode_step(line: Line) -> Step:
     if op in BY_OTHERS:
         return OuterEvent(op, read_args(CALLS[op].arguments, line["args"]))
     given = line["args"]
-    args = OPERATIONS[op].decode(given) if op in AS_ON_WIRE else read_args(ARGUMENTS[op], given)
+    is_as_on_wire = op in AS_ON_WIRE or line.get("as_on_wire")
+    args = OPERATIONS[op].decode(given) if is_as_on_wire else read_args(ARGUMENTS[op], given)
     if "view" in OPERATIONS[op].arguments:
         args["view"] = ViewOf(line.get("snapshot"), tuple(line.get("blank", ())))
     faults = tuple(
@@ -108,11 +109,12 @@ def _encode_step(step: Step) -> Line:
     assert isinstance(step, BrokerCall), "a walk neither loads nor copies a frontend"
     view = step.args.get("view", ViewOf())
     optional = {
+        "as_on_wire": not has_plain_records(step),
         "snapshot": view.remembered,
         "blank": list(view.blank),
         "faults": [[it.kind, it.at, write_reply(it.answer), it.is_applied] for it in step.faults],
     }
     given = {name: value for name, value in optional.items() if value}
-    if step.op in AS_ON_WIRE:
+    if step.op in AS_ON_WIRE or "as_on_wire" in given:
         return {"call": step.op, "args": OPERATIONS[step.op].encode(step.args), **given}
     return {"call": step.op, "args": write_args(ARGUMENTS[step.op], step.args), **given}
