@@ -1,0 +1,97 @@
+"""The programs that take roles in a `Cluster`, from their start to their end."""
+
+import os
+import shlex
+import shutil
+import weakref
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import Any
+
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
+from malachi_model.checker.conform.reports.terminal import last_lines
+from malachi_model.checker.conform.roles.cast import Cast
+from malachi_model.checker.conform.roles.envelopes import RECEIVED
+from malachi_model.checker.conform.roles.monitors import ClauseError
+from malachi_model.checker.conform.roles.programs import ProgramError, Programs
+from malachi_model.checker.library import arguments
+from malachi_model.checker.model.network.nodes import Event, Layout, Node
+from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address
+
+
+class RolePrograms(Cast):
+    """Runs the nodes of some roles as processes. A wrong answer raises AssertionError."""
+
+    def __init__(self, commands: object, layout: Layout) -> None:
+        """Start the nodes. Raises ValueError if a program does not start, or is of revision 1."""
+        starts = {
+            arguments.one_of("role", role, RECEIVED): partial(
+                start_over_pipes, _words(command), Limits(), Path.cwd()
+            )
+            for role, command in arguments.pairs("programs", commands)
+        }
+        root = Path(mkdtemp(prefix="malachi-cluster-"))
+        super().__init__(Programs(starts, root), layout, kills=True)
+        self.close = weakref.finalize(self, _end, self.programs, root)
+        """Ends the processes. It also runs when the cluster is collected, or Python ends."""
+        with self._talking():
+            if (revision := self.programs.handshake()) != LATEST:
+                raise ValueError(
+                    f"a Cluster takes programs of revision {LATEST}, and not {revision}"
+                )
+            self.form()
+
+    def add(self, name: Address, node: Node) -> None:
+        """Start a new node, if a program has its role."""
+        with self._talking():
+            super().add(name, node)
+
+    def step(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Let a node of a program take a step."""
+        self.programs.lines.clear()  # A cluster may run for long, and nobody reads them.
+        with self._talking():
+            return super().step(name, node, event)
+
+    @contextmanager
+    def _talking(self) -> Iterator[None]:
+        """End the processes at any error: after it, the state of a node is not known."""
+        if not self.close.alive:
+            raise ValueError("the programs of this cluster have ended: form a new one")
+        with ExitStack() as on_error:
+            on_error.callback(self.close)
+            try:
+                yield
+            except ClauseError as error:
+                said = f"The {self.acting} breaks {error.clauses}: {error}."
+                raise AssertionError("\n  ".join([said, *error.details])) from None
+            except ProgramError as error:
+                raise AssertionError(
+                    "\n  ".join([str(error), *last_lines(error.complaints)])
+                ) from None
+            except StartError as error:
+                raise ValueError(str(error)) from None
+            on_error.pop_all()
+
+
+def _words(command: Any) -> list[str]:  # noqa: ANN401 - it is checked here
+    """Return the words of a command, which is a string or a list of strings and paths."""
+    words = (
+        shlex.split(command) if isinstance(command, str) else arguments.many("a command", command)
+    )
+    if not words:
+        raise ValueError("a command is empty: name a program")
+    return [os.fsdecode(word) for word in words]
+
+
+def _end(programs: Programs, root: Path) -> None:
+    try:
+        programs.finish()
+    finally:
+        programs.close()
+        shutil.rmtree(root, ignore_errors=True)
