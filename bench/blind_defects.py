@@ -16,6 +16,7 @@ import tomllib
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
+from typing import Any
 
 from bench.checkouts import COMMAND, Checkout
 
@@ -34,7 +35,11 @@ def text_with(defect: dict[str, str], root: Path) -> str:
 
 def broken_invariant(copy: Checkout, *command: str) -> str:
     """Run a command on a copy of the source, and return where which invariant breaks, if any."""
-    report = json.loads(copy.run(*command, "--format", "json").stdout or "{}")
+    return broken_in(json.loads(copy.run(*command, "--format", "json").stdout or "{}"))
+
+
+def broken_in(report: dict[str, Any]) -> str:
+    """Return where which invariant breaks in a report of `check` or `simulate`, if any."""
     for each in report.get("scopes", [report]):
         if "trace" in each:
             seeds = (it["failing_seed"] for key, it in report.items() if key.endswith("sampled"))
@@ -47,7 +52,7 @@ def failure_of_role(copy: Checkout, role: str) -> str:
     """Let a copy of the source serve a role, and return the end of the report if that fails."""
     variables = [f"{name}={value}" for name, value in copy.variables.items()]
     program = ["env", *variables, *COMMAND, "conform", "serve", "--role", role]
-    command = [*COMMAND, "conform", "run", "--role", role, "--", *program]
+    command = [*COMMAND, "conform", "run", "--role", role, "--no-shrink", "--", *program]
     done = subprocess.run(
         command, cwd=copy.root.parent, capture_output=True, text=True, check=False
     )

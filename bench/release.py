@@ -17,7 +17,7 @@ from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.support.exits import Exit
 
 LIMIT = 3_600
-ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "tests")
+ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "roles", "tests")
 OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
@@ -46,6 +46,17 @@ def conform_run(copy: Checkout) -> Run:
 def figures_of_conformance(done: Run) -> tuple[float, ...]:
     """Return the calls, the seconds, the CPU seconds and the peak bytes of `conform run`."""
     return int(re.findall(r"([\d,]+) calls: ", done.output)[0].replace(",", "")), *done[:3]
+
+
+def role_run(copy: Checkout, role: str) -> Run:
+    """Run the default test of a role on the reference, in the harness's process."""
+    command = [*COMMAND, "conform", "run", "--role", role, "--reference"]
+    return run(command, copy.root, LIMIT, copy.variables)
+
+
+def figures_of_role(done: Run) -> tuple[float, ...]:
+    """Return the steps, the seconds, the CPU seconds and the peak bytes of a role's test."""
+    return int(re.findall(r"took ([\d,]+) steps", done.output)[0].replace(",", "")), *done[:3]
 
 
 def make_test(checkout: Path, cache: Path) -> Run:
@@ -127,6 +138,12 @@ class Bench:
         """Measure the default test of a frontend."""
         both = [partial(conform_run, each) for each in (self.old, self.new)]
         self.pair("`conform run`", ("release", "now"), both, figures_of_conformance)
+
+    def roles(self) -> None:
+        """Measure the default test of each role of the target."""
+        for role in ("store", "vnode", "coordinator", "frontend"):
+            both = [partial(role_run, each, role) for each in (self.old, self.new)]
+            self.pair(f"`conform run --role {role}`", ("release", "now"), both, figures_of_role)
 
     def tests(self) -> None:
         """Measure `make test` in the two checkouts themselves. Their setup is not timed."""

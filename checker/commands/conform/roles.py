@@ -14,6 +14,7 @@ from junitparser import Skipped
 
 from malachi_model.checker.conform.channel import Line, format_transcript
 from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
@@ -156,7 +157,8 @@ def run_role(asked: RoleOptions) -> int:
     with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
         programs = Programs(starts, Path(root))
         try:
-            results = play_all(asked, programs, plays)
+            with infrequent_gc():
+                results = play_all(asked, programs, plays)
             programs.finish()
         except StartError as error:
             raise CommandError(f"{error}; no {' or '.join(roles)} was judged") from None

@@ -18,6 +18,7 @@ from malachi_model.checker.model.network.actions import (
     LoseDisk,
     Restart,
     SetClock,
+    Stop,
 )
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
 from malachi_model.checker.model.network.stage import (
@@ -109,6 +110,7 @@ def levelling_without_the_longest_copy(stage: Stage) -> None:
     primary, _, last = first_replicas(stage)
     stage.produce("a", lose=kind("Replicate", to=last))
     stage.begin(batch("b"), lose=kind("Replicate"))
+    stage.do(Stop("f1"))
     stage.is_cut = kind("Tail", sender=primary)
     _await_seal(stage, primary)
 
@@ -118,6 +120,7 @@ def two_ends_of_four_copies(stage: Stage) -> None:
     """Half of the copies have a batch, and the first orders to seal are lost."""
     primary, _, *short = first_replicas(stage)
     stage.begin(batch("a"), lose=either(*(kind("Replicate", to=each) for each in short)))
+    stage.do(Stop("f1"))
     stage.coordinate(3, [primary], lose=kind("RecordSeal"), repeat=kind("Fenced"))
     stage.release()
     _await_seal(stage, primary)
@@ -153,6 +156,7 @@ def primary_without_its_fence(stage: Stage) -> None:
 def retention_under_each_policy(stage: Stage) -> None:
     """The default keeps nothing. Other policies keep a segment, one to the very millisecond."""
     stage.do(Elapse(TODAY))
+    _bind(stage, "for-ever")
     stage.produce("a")
     stage.roll()
     sealed_at = stage.network.now

@@ -8,20 +8,35 @@ the roles or the draws change, and only catches less.
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.conform.roles.coordinator_races import COORDINATOR_RACES
 from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
 from malachi_model.checker.conform.roles.hash_races import hash_races
+from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.races import PLAIN_RACES, RACES
-from malachi_model.checker.conform.roles.trials import Play, play_race, play_random, play_slow
+from malachi_model.checker.conform.roles.trials import (
+    Play,
+    Trial,
+    play_race,
+    play_random,
+    play_saved,
+    play_slow,
+    revision_of,
+)
 from malachi_model.checker.conform.roles.value_races import VALUE_RACES
 from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
+from malachi_model.checker.model.cases.case_files import load_case
+from malachi_model.checker.model.cases.case_types import TargetCase
+from malachi_model.checker.model.cases.target_cases import script_of
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 
 SELECTED = Path(__file__).with_name("selected_runs.json")
+CASES = Path(__file__).with_name("counterexamples")
+"""Runs in which `check` has shown a mutant to do harm. `python -m bench.survivors` adds them."""
 OWN_RACES: Mapping[str, Mapping[str, Arrangement]] = {
     "store": {},
     "vnode": {**hash_races("vnode"), **VNODE_RACES},
@@ -33,6 +48,10 @@ RANDOM_RUNS = 30
 """How many random runs are played from a given seed on."""
 SLOW_RUNS_EACH = 2
 """How many runs with slow requests a frontend gets for each of those."""
+AT_AN_EDGE = "-at-an-edge"
+"""Ends the name of a race whose offsets begin at `EDGE`."""
+EDGE = 10**18 - 1
+"""The next offset has one more digit, and is the same as a float."""
 SEEDED = re.compile(r"(random|slow)-(-?[0-9]{1,100})")
 
 
@@ -59,7 +78,7 @@ def default_names(roles: Collection[str]) -> list[str]:
     """Return the runs of the default test. The races come first, since they are easier to read."""
     stored = json.loads(SELECTED.read_text("utf-8"))
     chosen = dict.fromkeys([*fixed_names(roles), *(it for role in roles for it in stored[role])])
-    races = [name for name in races_for(roles) if name in chosen]
+    races = [name for name in (*races_for(roles), *edge_names(), *case_names()) if name in chosen]
     return races + [name for name in chosen if SEEDED.fullmatch(name)]
 
 
@@ -79,6 +98,38 @@ def plays_named(roles: Collection[str], names: Iterable[str]) -> dict[str, Play]
             plays[name] = partial(
                 play_random if seeded[1] == "random" else play_slow, int(seeded[2])
             )
+        elif name.endswith(AT_AN_EDGE):
+            race = races[name.removesuffix(AT_AN_EDGE)]
+            topics = tuple(replace(each, next_offset=EDGE) for each in race.layout.topics)
+            race = replace(race, layout=replace(race.layout, topics=topics))
+            plays[name] = partial(play_race, race, kills=False, serves=False)
+        elif name in races:
+            # Those about values restart often, and an `Init` shows what a folder has kept of them.
+            plays[name] = partial(play_race, races[name], kills=name not in VALUE_RACES)
         else:
-            plays[name] = partial(play_race, races[name])
+            plays[name] = partial(play_counterexample, CASES / f"{name}.toml")
     return plays
+
+
+def edge_names() -> list[str]:
+    """Return the names of the races with high offsets. One that names an offset may go astray."""
+    return [name + AT_AN_EDGE for name in (*RACES, *FRONTEND_RACES)]
+
+
+def case_names() -> list[str]:
+    """Return the names of the stored counterexamples."""
+    return sorted(path.stem for path in CASES.glob("*.toml"))
+
+
+def play_counterexample(path: Path, programs: Programs) -> Trial:
+    """Play a stored counterexample as far as it goes. A correct program leaves it at some step."""
+    case = load_case(path)
+    assert isinstance(case, TargetCase)
+    script = script_of(case)
+    if revision_of(programs) == script.layout.revision:
+        trial = play_saved(script.layout, script.steps, programs)
+        trial.remark = trial.doubt = ""
+    else:
+        trial = Trial(programs, script.layout, kills=False)
+        trial.is_left_out = True
+    return trial

@@ -4,11 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from malachi_model.checker.conform.roles.cached_codecs import CODECS_OF
 from malachi_model.checker.model.calls import json_schemas as schemas
 from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.model.network.codecs import TAG, WIRE, WIRE_OF, Codecs, alternatives
+from malachi_model.checker.model.network.codecs import TAG, WIRE, Codecs, alternatives
 from malachi_model.checker.model.network.nodes import Event
 from malachi_model.checker.model.network.revisions import FIRST, LATEST, REVISIONS, why_unknown
 from malachi_model.reference.target import messages as m
@@ -38,6 +39,9 @@ DESCRIPTIONS: Mapping[str, str] = {
 }
 """What the schema says in the place of a docstring that speaks of Python."""
 
+MESSAGES = {revision: codecs.of(m.Message) for revision, codecs in CODECS_OF.items()}
+EVENTS = CODECS_OF[LATEST].of(Event)
+
 Line = dict[str, Term]
 
 
@@ -66,7 +70,7 @@ def event_line(name: Address, event: Event | Init, msg_id: int, revision: int = 
 
 def body_of(value: object, revision: int = LATEST) -> Line:
     """Return a message or an event as a JSON object."""
-    return terms.fields(WIRE_OF[revision].of(type(value)).encode(value), "body")
+    return terms.fields(CODECS_OF[revision].of(type(value)).encode(value), "body")
 
 
 def revision_in(line: Line) -> int:
@@ -91,12 +95,12 @@ def read_event(line: Line, revision: int = LATEST) -> tuple[Address, Event | Ini
     if body.get(TAG) == Init.__name__:
         del body[TAG]
         body.pop(REVISION, None)
-        return name, WIRE.of(Init).decode(body, "body"), msg_id
+        return name, CODECS_OF[LATEST].of(Init).decode(body, "body"), msg_id
     if source == HARNESS:
-        return name, WIRE.of(Event).decode(body, "body"), msg_id
+        return name, EVENTS.decode(body, "body"), msg_id
     now = WIRE.of(int).decode(terms.field(body, "now", "body"), "body.now")
     del body["now"]
-    return name, Delivery(source, WIRE_OF[revision].of(m.Message).decode(body, "body"), now), msg_id
+    return name, Delivery(source, MESSAGES[revision].decode(body, "body"), now), msg_id
 
 
 def answer_line(name: Address, sends: m.Sends, in_reply_to: Term, revision: int = LATEST) -> Line:
@@ -135,7 +139,7 @@ def _read_send(term: Term, name: Address, path: str, revision: int) -> m.Send:
     to = terms.text(terms.field(envelope, "dest", path), f"{path}.dest")
     body = terms.fields(terms.field(envelope, "body", path), f"{path}.body")
     bare = {key: value for key, value in body.items() if key not in NUMBERING}
-    return m.Send(to, WIRE_OF[revision].of(m.Message).decode(bare, f"{path}.body"))
+    return m.Send(to, MESSAGES[revision].decode(bare, f"{path}.body"))
 
 
 def _demand(given: Line, key: str, wanted: str | int, path: str) -> None:

@@ -9,7 +9,7 @@ from malachi_model.checker.model.defects.target.seeding import Arrangement, arra
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.values import Disk, Span
+from malachi_model.reference.target.values import Disk, Policy, Span
 from malachi_model.spec.commands import (
     BindTopicPolicy,
     CreateTopic,
@@ -225,7 +225,8 @@ def restart_with_all_kinds_of_copies(stage: Stage) -> None:
     stage.produce("a")
     stage.roll()
     _, one, other = stage.brokers()
-    stage.coordinate(6, suspects=[one])
+    stage.coordinate(8, suspects=[one])
+    stage.coordinate(3)
     stage.produce("b")
     stage.do(DamageCopy(other, FIRST))
     restart_all(stage)
@@ -251,6 +252,57 @@ def restart_after_a_handover(stage: Stage) -> None:
     for node in ("v1", "v2"):
         stage.do(Restart(node))
     stage.release()
+
+
+@arranged(newcomers=1, default_policy=arrangements.KEEPS_NOTHING)
+def restart_after_a_change_of_brokers(stage: Stage) -> None:
+    """All nodes restart after an expiry and a new broker. Then a refused change arrives again."""
+    stage.ask(m.RetireBroker(Broker("b1")), repeat=kind("Forward"))
+    stage.ask(m.AddBroker(Disk(Broker("b4"), 0), Map(rack="a")))
+    stage.produce("a", repeat=either(kind("Append"), kind("Present")))
+    stage.roll()
+    stage.coordinate(3)
+    restart_all(stage)
+    stage.begin(batch("b"), hold=kind("Probe"))
+    stage.release()
+
+
+@arranged(racks="aab", newcomers=2, default_policy=Policy("rack"))
+def brokers_join_and_retire(stage: Stage) -> None:
+    """Brokers join in new racks. One gets a new disk, and is retired under a head and a move."""
+    first, second = (Disk(Broker(name), 0) for name in ("b4", "b5"))
+    stage.ask(ADD_VNODE)
+    stage.ask(m.AddBroker(first, Map(rack="c")), repeat=kind("Members"))
+    stage.produce("a")
+    stage.do(LoseDisk(first.broker))
+    stage.coordinate(4, hold=kind("MoveReplica"), repeat=kind("Members"))
+    stage.ask(m.AddBroker(second, Map(rack="a")))
+    stage.begin(batch("b"), "f2", hold=kind("Present"))
+    stage.ask(m.RetireBroker(first.broker))
+    stage.coordinate(1, lose=kind("MoveReplica"))
+    stage.release()
+    for _ in range(4):
+        stage.ask(m.CheckHealth())
+        stage.coordinate(1)
+    for value in "cde":
+        stage.roll()
+        stage.produce(value)
+
+
+@arranged(bits=1)
+def heads_that_wait_at_once(stage: Stage) -> None:
+    """Four ranges' heads get no answers to their probes, and then none from their followers."""
+    names = (TOPIC, TopicName("u"))
+    stage.ask(CreateTopic(names[1], 1))
+    records = tuple(Record(key, b"a") for key in (b"a", b"c", b"l", b"o"))
+    for name in names:
+        stage.ask(SplitRange(RangeId(name, Sequence(0))))
+        stage.begin(m.Produce(name, records), lose=kind("Probe"))
+    for _ in range(2):
+        stage.tick("v1")
+    for name in reversed(names):
+        stage.begin(m.Produce(name, records), lose=kind("Replicate"))
+        stage.tick(*stage.network.layout.brokers, lose=kind("Holds"))
 
 
 PLAIN_RACES: Mapping[str, Arrangement] = {

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, Any
 
+from malachi_model.checker.conform.roles.cached_codecs import CachedCodecs
 from malachi_model.checker.conform.roles.envelopes import (
     RECEIVED,
     Init,
@@ -14,8 +15,13 @@ from malachi_model.checker.conform.roles.envelopes import (
     read_event,
     revision_in,
 )
-from malachi_model.checker.model.calls.terms import MalformedError, parse_json_line, to_json_line
-from malachi_model.checker.model.network.codecs import Codecs, field_types
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    parse_json_line,
+    to_json_bytes,
+    to_json_line,
+)
+from malachi_model.checker.model.network.codecs import field_types
 from malachi_model.checker.model.network.nodes import Node, Roles
 from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.checker.model.revision1.roles import roles_in
@@ -28,7 +34,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, VnodeId
 
 STATE_FILE = "state.json"
-CODECS = Codecs(is_brief=True)
+CODECS = CachedCodecs(is_brief=True)
 
 
 class RoleServer:
@@ -40,7 +46,6 @@ class RoleServer:
         self.revision = revision
         """The revision with which it answers an `Init`."""
         self._own_roles = roles
-        self._roles = roles or roles_in(revision)
         self._spoken = revision
         self._node: Node | None = None
         self._file = Path()
@@ -52,7 +57,6 @@ class RoleServer:
         if isinstance(event, Init):
             if self._own_roles is None:
                 self._spoken = revision_in(message)
-                self._roles = roles_in(self._spoken)
             self._load(name, event)
             return init_answer(name, msg_id, self.revision)
         before = self._node
@@ -63,7 +67,8 @@ class RoleServer:
         )
         if is_foreign or (isinstance(event, Damage) and self.role != "store"):
             return answer_line(name, (), msg_id)
-        self._node, sends = self._roles.step(before, event)
+        roles = self._own_roles or roles_in(self._spoken)
+        self._node, sends = roles.step(before, event)
         if any(getattr(self._node, it) is not getattr(before, it) for it in before.DURABLE):
             self._save()
         return answer_line(name, sends, msg_id, self._spoken)
@@ -86,7 +91,7 @@ class RoleServer:
         """Write the durable fields, all or nothing."""
         saved = {key: codec.encode(getattr(self._node, key)) for key, codec in self._codecs.items()}
         draft = self._file.with_suffix(".new")
-        draft.write_text(json.dumps(saved), "utf-8")
+        draft.write_bytes(to_json_bytes(saved))
         draft.replace(self._file)
 
     def end_input(self) -> None:

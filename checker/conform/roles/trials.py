@@ -199,10 +199,12 @@ def _for_programs(layout: Layout, programs: Programs) -> Layout:
     return replace(layout, settings=settings, newcomers=(), revision=FIRST)
 
 
-def play_race(race: Arrangement, programs: Programs) -> Trial:
-    """Play an arranged race, and then judge service."""
+def play_race(
+    race: Arrangement, programs: Programs, *, kills: bool = True, serves: bool = True
+) -> Trial:
+    """Play an arranged race, and then judge service if it `serves`."""
     layout = _for_programs(race.layout, programs)
-    trial = Trial(programs, layout, kills=True)
+    trial = Trial(programs, layout, kills=kills)
     stage = RevisionStage(layout, trial.roles)
     with trial.judging(stage.player, lambda: stage.script):
         trial.cast.form()
@@ -211,7 +213,8 @@ def play_race(race: Arrangement, programs: Programs) -> Trial:
         except StageError as error:
             # A correct role may make other choices than those for which the race is written.
             trial.remark = f"the race was not reached: {error}"
-        stage.end_faults(Serve(0, (TOPIC,)))
+        if serves:
+            stage.end_faults(Serve(0, (TOPIC,)))
     return trial
 
 

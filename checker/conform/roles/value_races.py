@@ -9,6 +9,7 @@ from malachi_model.checker.conform import real_values
 from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.checker.conform.roles.races import races_in, restart_all
 from malachi_model.checker.model.defects.target.arrangements import (
+    ADD_VNODE,
     BIND,
     READ_ALL,
     commit,
@@ -34,7 +35,7 @@ from malachi_model.checker.model.network.stage import (
 )
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.values import Policy, RequestId, Span
+from malachi_model.reference.target.values import Disk, Policy, RequestId, Span
 from malachi_model.spec.commands import (
     BindTopicPolicy,
     CreateTopic,
@@ -202,6 +203,30 @@ def many_moves(stage: Stage) -> None:
         away = stage.brokers()[-1:]
         for _ in range(5):
             stage.tick("c1", suspects=away, repeat=late)
+    stage.release()
+
+
+@arranged(brokers=4, grace=MANY, patience=MANY - 1, timeout=MANY + 1)
+def long_periods(stage: Stage) -> None:
+    """A broker is away, and requests wait for a proposal and a primary, for ten ticks and more."""
+    stage.produce("a")
+    stage.roll()
+    away = stage.brokers()[-1]
+    for lost in ("Probe", "Append"):
+        stage.ask(batch("b"), lose=kind(lost))
+    for _ in range(MANY + 3):
+        stage.tick("c1", suspects=[away])
+
+
+@arranged(brokers=1, replicas=1, newcomers=5)
+def many_changes_of_brokers(stage: Stage) -> None:
+    """The only broker is replaced again and again, and all news of that arrive once more."""
+    stage.ask(ADD_VNODE)
+    for number in range(1, 6):
+        new, old = Disk(Broker(f"b{number + 1}"), 0), Broker(f"b{number}")
+        for change in (m.AddBroker(new), m.RetireBroker(old)):
+            stage.ask(change, repeat=kind("Members"))
+        stage.tick("c1", repeat=kind("Members"))
     stage.release()
 
 

@@ -41,11 +41,15 @@ class VnodeShadow(Shadow[Vnode]):
         super().__init__(program)
         self.proposed_at: dict[int, Vnode] = {}
         """The shadow before each proposal that the program has ever made, by its number."""
+        self.opening: m.OpenSegment | None = None
+        """The latest. A wrong range for its key shows only when the head opens."""
 
     def follow(self, node: Vnode, event: Any, sends: m.Sends) -> tuple[Vnode, m.Sends]:  # noqa: ANN401 - of this role
         """Take the reference's step, but give a new head the brokers that the program chose."""
         after, due = self.reference.vnode(node, event)
         asked = cause_of(event)
+        if isinstance(asked, m.OpenSegment):
+            self.opening = asked
         if isinstance(asked, m.OpenSegment) and after.entries is not node.entries:
             # Revision 1 opens a head at once.
             topic = after.entries[asked.topic].topic
@@ -176,8 +180,8 @@ class VnodeShadow(Shadow[Vnode]):
             yield from name_positions(node.settings, node.ring, sorted({*moved, *node.entries}))
         elif isinstance(asked, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
             yield from name_positions(node.settings, node.ring, [subject_of(asked)])
-        elif isinstance(asked, m.OpenSegment) and asked.topic in node.entries:
-            yield from key_position(node.entries[asked.topic].topic, asked.key)
+        elif isinstance(asked, OPENING) and self.opening and self.opening.topic in node.entries:
+            yield from key_position(node.entries[self.opening.topic].topic, self.opening.key)
 
     def may_add(self, node: Vnode, send: m.Send) -> bool:
         """Whether a tick would send this message now."""

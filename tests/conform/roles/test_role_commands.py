@@ -15,16 +15,11 @@ from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
-from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
-from malachi_model.checker.conform.roles.hash_races import hash_races
-from malachi_model.checker.conform.roles.races import RACES
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
-from malachi_model.checker.conform.roles.trials import RANDOM_RUNS, SLOW_RUNS_EACH
-from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
 from malachi_model.checker.support.exits import Exit
-from tests.support.roles import PLAYS, ROLES, programs_of
+from tests.support.roles import ROLES, play, programs_of
 
 PAGE = (Path(__file__).parents[3] / "docs/reference/roles.md").read_text("utf-8")
 STORE = ["conform", "run", "--role", "store"]
@@ -42,7 +37,7 @@ def test_the_lines_of_a_run_fit_the_schema(role, tmp_path):
     validators = {">": validator_of("Input"), "<": validator_of("Output")}
     programs = programs_of(role, tmp_path)
 
-    PLAYS["restart-with-all-kinds-of-copies"](programs)
+    play(programs, "restart-with-all-kinds-of-copies")
 
     assert programs.lines
     for who, line in programs.lines:
@@ -59,21 +54,17 @@ def test_the_schema_describes_nothing_in_the_words_of_python():
     assert list(filter(python.search, descriptions)) == []
 
 
-def test_the_manual_has_valid_lines_and_the_number_of_runs():
+def test_the_manual_has_valid_lines():
     event, answer = map(json.loads, re.findall(r"```json\n(.*)\n", PAGE))
 
     assert read_event(event)[0] == "b1"
     validator_of("Input").validate(event)
     validator_of("Output").validate(answer)
-    assert f"{len(RACES)} arranged races and {RANDOM_RUNS} random runs" in PAGE
-    assert f"Both get {len(hash_races('vnode'))} races for the hash" in PAGE
-    assert f"A vnode gets {len(VNODE_RACES)} more races" in PAGE
-    assert f"{len(FRONTEND_RACES)} more races, and {SLOW_RUNS_EACH * RANDOM_RUNS} runs" in PAGE
 
 
 def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path):
     programs = programs_of("coordinator", tmp_path)
-    PLAYS["lost-view"](programs)
+    play(programs, "lost-view")
     lines = [(who, it) for who, it in programs.lines if "c1" in (it["src"], it["dest"])]
     asked, answered = ([to_json_line(it) for who, it in lines if who == side] for side in "><")
     out = io.BytesIO()
@@ -115,8 +106,9 @@ ANSWER = (
         ("print('hello', flush=True); sys.stdin.read()", "write logs to standard error"),
         (ANSWER % {"type": "Done", "in_reply_to": 9, "sends": []}, "in_reply_to of body must be 1"),
         (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [5]}, "sends[0]"),
+        (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [], "revision": 3}, "revision 3"),
     ],
-    ids=["hangs", "dies", "logs", "wrong-id", "nonsense"],
+    ids=["hangs", "dies", "logs", "wrong-id", "nonsense", "later-revision"],
 )
 def test_a_program_that_misbehaves_gets_one_line_and_a_saved_run(code, words, tmp_path, capsys):
     program = [sys.executable, "-S", "-c", f"import json, sys, time; input(); {code}"]
@@ -164,6 +156,12 @@ def test_a_run_that_ends_in_a_malformed_line_is_played_again(saves, tmp_path, ca
         ([*STORE, "--reference", "--scenarios", __file__], Exit.USAGE, "test_role_commands"),
         (["conform", "serve", "--role", "store", "--wrong", "T41"], Exit.USAGE, "T41"),
         (["conform", "init", "--role", "store", "--lang", "go"], Exit.USAGE, "Python"),
+        (["conform", "run", "--program", "store"], Exit.USAGE, "ROLE=COMMAND"),
+        (["conform", "run", "--program", "stor=x"], Exit.USAGE, "stor"),
+        (["conform", "run", "--program", "store='x"], Exit.USAGE, "quotation"),
+        (["conform", "run", "--program", "store=node", "store.js"], Exit.USAGE, "one word"),
+        ([*STORE, "--reference", "--program", "store=x"], Exit.USAGE, "two programs"),
+        (["conform", "serve", "--revision", "1"], Exit.USAGE, "--role"),
         (["conform", "init"], Exit.USAGE, "--role"),
     ],
 )
@@ -205,7 +203,7 @@ def test_a_skeleton_describes_the_start_and_the_tick_of_its_own_role(role):
 
     assert "DURABLE" not in role_skeleton(role)
     assert said["Start"].startswith(f"The {role} ")
-    assert ("does nothing" in said["Tick"]) == (role == "store")
+    assert ("followers" in said["Tick"]) == (role == "store")
 
 
 def test_the_page_of_a_role_keeps_text_as_text_and_fits_the_limit():

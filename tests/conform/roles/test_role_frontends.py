@@ -10,7 +10,7 @@ from malachi_model.reference.target import closing, frontend, jobs
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Tick
 from malachi_model.spec.maps import Map
-from tests.support.roles import FRONTEND_PLAYS, first_failure, programs_of
+from tests.support.roles import first_failure, play, programs_of
 
 
 def message_of(event):
@@ -162,7 +162,28 @@ def asks_one_longer_copy_at_a_time(node, event):
     return after, (*(each for each in sends if each.message not in sources), *tails)
 
 
+def asks_for_whole_views(node, event):
+    after, sends = frontend.step(node, event)
+    return after, tuple(
+        m.Send(to, m.Fetch(it.request, it.topic) if isinstance(it, m.Fetch) else it)
+        for to, it in sends
+    )
+
+
+def lists_results_backwards(node, event):
+    def backwards(message):
+        for name in ("parts", "successors", "obstacles"):
+            if items := getattr(getattr(message, "result", None), name, None):
+                return replace(message, result=replace(message.result, **{name: items[::-1]}))
+        return message
+
+    after, sends = frontend.step(node, event)
+    return after, tuple(m.Send(to, backwards(message)) for to, message in sends)
+
+
 CHOICES = (
+    asks_for_whole_views,
+    lists_results_backwards,
     gives_heads_up_at_once,
     keeps_views_for_two_ticks,
     repeats_its_messages_to_stores_at_each_tick,
@@ -185,7 +206,7 @@ FEW = (
     "names",
     [
         pytest.param(FEW, id="few", marks=pytest.mark.slow),
-        pytest.param(FRONTEND_PLAYS, id="all", marks=pytest.mark.long),
+        pytest.param(None, id="all", marks=pytest.mark.long),
     ],
 )
 @pytest.mark.parametrize("step", CHOICES)
@@ -199,6 +220,6 @@ def test_a_frontend_that_makes_other_free_choices_passes(step, names, tmp_path):
 def test_the_reference_reaches_each_race_of_a_frontend(tmp_path):
     programs = programs_of("frontend", tmp_path)
 
-    trials = {name: FRONTEND_PLAYS[name](programs) for name in FRONTEND_RACES}
+    trials = {name: play(programs, name) for name in FRONTEND_RACES}
 
     assert [name for name, trial in trials.items() if trial.failure or trial.remark] == []

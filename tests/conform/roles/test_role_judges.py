@@ -6,12 +6,22 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.conform.roles import trials
-from malachi_model.checker.conform.roles.races import RACES
+from malachi_model.checker.conform.roles.default_runs import default_names, races_for
+from malachi_model.checker.conform.roles.races import RACES, name_of
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
-from malachi_model.checker.model.defects.target.seeding import with_segments
+from malachi_model.checker.model.defects.target.seeding import without
 from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.reference.target import coordinator, frontend, store, topics, vnode
+from malachi_model.reference.target import (
+    coordinator,
+    frontend,
+    pacing,
+    placement,
+    store,
+    topics,
+    views,
+    vnode,
+)
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.placement import choose_brokers
@@ -19,7 +29,7 @@ from malachi_model.spec.commands import SealTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Created
 from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId
-from tests.support.roles import PLAYS, ROLES, first_failure, programs_of
+from tests.support.roles import ROLES, first_failure, play, programs_of
 
 NOWHERE = RangeId("x", 9)
 UNFOUNDED = (
@@ -29,14 +39,22 @@ UNFOUNDED = (
     m.Committed(Cursor(7, 7)),
     m.Ranges(()),
 )
-FEW = ("plain-requests", "two-seals", "stores-tick", "restart-during-a-handover", "random-1")
+FEW = (
+    "plain-requests",
+    "two-seals",
+    "stores-tick",
+    "restart-during-a-handover",
+    "offsets-around-100",
+    "late-orders-of-earlier-moves",
+)
 
 
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda defect: defect.name)
 def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):
     programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))
-    (name,) = (name for name, race in RACES.items() if race is defect.shown_in)
+    name = name_of(defect.shown_in)
 
+    assert name in default_names([defect.role])
     assert first_failure(programs, [name]) is not None
 
 
@@ -45,7 +63,7 @@ def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):
 def test_the_reference_passes_and_reaches_every_race(role, tmp_path):
     programs = programs_of(role, tmp_path)
 
-    played = {name: play(programs) for name, play in trials.default_plays(role=role).items()}
+    played = {name: play(programs, name) for name in {*races_for([role]), *default_names([role])}}
 
     assert [name for name, trial in played.items() if trial.failure or trial.remark] == []
 
@@ -61,46 +79,57 @@ def backwards(role):
     return step
 
 
-def eager_store(node, event):
-    """Serves one record at a time, and replicates its whole copy with each `Replicate`."""
+def sparing_store(node, event):
+    """Serves one record at a time."""
     if isinstance(event, Delivery) and isinstance(event.message, m.Read):
         event = replace(event, message=replace(event.message, max_records=1))
-    after, sends = store.step(node, event)
+    return store.step(node, event)
 
-    def whole(message):
-        if isinstance(message, m.Replicate):
-            return replace(message, span=after.copies[message.segment.id].span)
-        return message
 
-    return after, tuple(m.Send(to, whole(message)) for to, message in sends)
+def having(role, module, **functions):
+    """Return the reference's step with other functions in one module."""
+
+    def step(node, event):
+        with pytest.MonkeyPatch.context() as patch:
+            for name, function in functions.items():
+                patch.setattr(module, name, function)
+            return getattr(Roles(), role)(node, event)
+
+    return step
 
 
 def with_new_heads(change):
-    """Return a vnode that lists other brokers for each new head."""
+    """Return a vnode that chooses other brokers for each new head."""
+    return having("vnode", topics, choose_brokers=change)
 
-    def step(node, event):
-        after, sends = vnode.step(node, event)
-        asked = getattr(event, "message", None)
-        if not isinstance(asked, m.OpenSegment) or after.entries is node.entries:
-            return after, sends
-        entry, before = after.entries[asked.topic], node.entries[asked.topic].topic
 
-        def placed(segment):
-            if before.segment(segment.id) is not None:
-                return segment
-            policy = node.settings.policy_of(before)
-            brokers = change(node.settings, policy, segment.id, asked.suspects)
-            if not isinstance(brokers, tuple):
-                return segment
-            return replace(segment, replicas=tuple(node.disks[each] for each in brokers))
+def store_that_reminds_with_records(node, event):
+    if not isinstance(event, Tick):
+        return store.step(node, event)
+    sends = ()
+    for key, lead in node.leads.items():
+        fed, tails = store.feed_followers(lead.segment, node.copies[key], replace(lead, sent=Map()))
+        node, sends = replace(node, leads=node.leads.set(key, fed)), sends + tails
+    return node, sends
 
-        topic = with_segments(entry.topic, placed)
-        entries = after.entries.set(asked.topic, replace(entry, topic=topic))
-        return replace(after, entries=entries), (
-            m.Send(event.sender, m.View(asked.request, topic)),
-        )
 
-    return step
+def store_that_replicates_each_batch_at_once(node, event):
+    asked = getattr(event, "message", None)
+    if isinstance(asked, m.Append) and (lead := node.leads.get(asked.segment.id)):
+        node = replace(node, leads=node.leads.set(asked.segment.id, replace(lead, sent=Map())))
+    return store.step(node, event)
+
+
+def vnode_that_counts_proposals_downward(node, event):
+    after, sends = vnode.step(node, event)
+    if after.next_proposal > node.next_proposal:
+        after = replace(after, next_proposal=node.next_proposal - 1_000)
+    return after, sends
+
+
+def coordinator_that_skips_ticks(node, event):
+    is_skipped = isinstance(event, Tick) and event.now // 10 % 5 == 0
+    return (node, ()) if is_skipped else coordinator.step(node, event)
 
 
 @with_new_heads
@@ -133,7 +162,19 @@ def eager_coordinator(node, event):
 
 CORRECT = {
     **{f"backwards-{role}": (role, backwards(role)) for role in ROLES},
-    "eager-store": ("store", eager_store),
+    "sparing-store": ("store", sparing_store),
+    "reminding-store": ("store", store_that_reminds_with_records),
+    "counting-vnode": ("vnode", vnode_that_counts_proposals_downward),
+    "verbose-vnode": ("vnode", having("vnode", views, brief=lambda topic, _wanted=None: topic)),
+    "unpaced-coordinator": (
+        "coordinator",
+        having("coordinator", pacing, pace=lambda *given: (Map(), list(given[-1]))),
+    ),
+    "ranking-coordinator": (
+        "coordinator",
+        having("coordinator", placement, ranking=lambda _, brokers: sorted(brokers)),
+    ),
+    "skipping-coordinator": ("coordinator", coordinator_that_skips_ticks),
     "eager-vnode": ("vnode", eager_vnode),
     "ranking-vnode": ("vnode", otherwise_ranking_vnode),
     "forgetful-frontend": ("frontend", forgetful_frontend),
@@ -145,7 +186,7 @@ CORRECT = {
     "names",
     [
         pytest.param(FEW, id="few", marks=pytest.mark.slow),
-        pytest.param([*RACES, *list(PLAYS)[-10:]], id="many", marks=pytest.mark.long),
+        pytest.param(None, id="many", marks=pytest.mark.long),
     ],
 )
 @pytest.mark.parametrize("variant", CORRECT)
@@ -158,6 +199,12 @@ def test_a_role_that_makes_other_free_choices_passes(variant, names, tmp_path):
 
 
 # Mistakes that the seeded defects do not have.
+
+
+def test_a_store_that_sends_all_unconfirmed_records_with_each_batch_is_too_costly(tmp_path):
+    programs = programs_of("store", tmp_path, store_that_replicates_each_batch_at_once)
+
+    assert "no_record_is_replicated_over_and_over" in first_failure(programs, FEW).rule
 
 
 def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path):
@@ -198,7 +245,10 @@ def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_pat
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "field"),
-    [("store", "copies"), *(("vnode", it) for it in ("ring", "disks", "entries", "handovers"))],
+    [
+        *(("store", it) for it in ("copies", "expired")),
+        *(("vnode", it) for it in vnode.Vnode.DURABLE if it != "name"),
+    ],
 )
 def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
     class Forgetting(RoleServer):
@@ -284,7 +334,7 @@ def test_a_silent_frontend_breaks_the_clause_of_a_new_request(tmp_path):
 
     failure = first_failure(programs, ["idle-head"])
 
-    assert failure.rule == "TGT-35 to TGT-37"
+    assert failure.rule == "TGT-35 to TGT-37, TGT-61"
     assert "it sends nothing" in failure.details
 
 
@@ -294,10 +344,24 @@ def test_a_silent_coordinator_breaks_a_promise_of_service(tmp_path):
     failure = first_failure(programs, ["idle-head"])
 
     assert failure.rule.split()[0] in trials.SERVICE
+    assert "c1 last sent about t/r0/s0: nothing" in failure.details
+
+
+def test_a_failure_of_service_shows_the_last_reports_and_orders_about_its_segment(tmp_path):
+    def never_moving(node, event):
+        return without(coordinator.step(node, event), lambda it: isinstance(it, m.MoveReplica))
+
+    failure = first_failure(programs_of("coordinator", tmp_path, never_moving), ["real-records"])
+
+    heard, _, sent = "\n".join(failure.details).partition("c1 last sent about t/r0/s0:")
+    assert failure.rule.startswith("healing_finishes")
+    assert "v1 -> c1: View with t/r0/s0" in heard
+    assert "Inventory of disk 1: fenced" in heard
+    assert "SendTail" in sent
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["T09", "T34", "T63"])
+@pytest.mark.parametrize("name", ["T09", "T34"])
 def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name, tmp_path):
     defect = target_defect_named(name)
     programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))

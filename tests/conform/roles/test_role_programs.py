@@ -1,0 +1,175 @@
+"""Programs of both revisions, several in one run, and in a `Cluster`."""
+
+import gc
+import os
+import re
+import shlex
+import shutil
+from functools import partial
+from importlib.resources import files
+from pathlib import Path
+
+import pytest
+
+from malachi_model import Cluster, Roles
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.roles.default_runs import default_names
+from malachi_model.checker.conform.roles.programs import Programs
+from malachi_model.checker.conform.roles.serving import RoleServer
+from malachi_model.checker.conform.roles.trials import blame
+from malachi_model.checker.support.exits import Exit
+from tests.support.releases import DATA, unpack
+from tests.support.roles import ROLES, play
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        not shutil.which("node"), reason="node is not installed: apt-get install nodejs"
+    ),
+]
+ADAPTERS = Path(str(files("malachi_model.checker.conform.adapters")))
+STORE, COORDINATOR = ADAPTERS / "store.js", ADAPTERS / "coordinator.js"
+RUN = ["conform", "run", "--turn-ms", "30000", "--no-shrink"]
+VARIANTS = {
+    "hash-of-names": ('BigInt(hashOf(Buffer.from(segmentId.range_id.topic, "utf8")))', "0n"),
+    "retention-under-each-policy": ("const policy = named;", "const policy = default_policy;"),
+    "each-source-cut-off": ("of sources)", "of sources.slice(0, 1))"),
+    "levelling-without-the-longest-copy": ("if (start < long) this", "if (false) this"),
+}
+"""Mistakes in the released coordinator, each by the race that shows it."""
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("released")
+    unpack(DATA / "0434f99f" / "files.tgz", folder)
+    return folder
+
+
+def program(role, file):
+    return ["--program", f"{role}={shlex.join(['node', str(file)])}"]
+
+
+def edited(file, folder, *edits):
+    text = file.read_text("utf-8")
+    for old, new in edits:
+        assert text.count(old) == 1
+        text = text.replace(old, new)
+    (folder / file.name).write_text(text, "utf-8")
+    return folder / file.name
+
+
+@pytest.mark.parametrize("race", VARIANTS)
+def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
+    wrong = edited(released / "programs/coordinator.js", tmp_path, VARIANTS[race])
+
+    assert race in default_names(["coordinator"])
+    assert run([*RUN, "--only", race, *program("coordinator", wrong)]) == Exit.BROKEN
+
+
+def test_one_whose_sources_take_turns_passes_with_a_note(released, tmp_path, capsys):
+    turns = ("of sources)", "of sources.filter((_, i) => i === this.ticks % sources.length))")
+    ticks = ("this.now = now;", "this.now = now; this.ticks = (this.ticks ?? 0) + 1;")
+    right = edited(released / "programs/coordinator.js", tmp_path, turns, ticks)
+    only = ["--only", "each-source-cut-off", "--only", "restart-after-a-change-of-brokers"]
+
+    assert run([*RUN, *only, *program("coordinator", right)]) == Exit.OK
+
+    said = capsys.readouterr().out
+    assert "this is revision 1" in said
+    assert "left out: 1 run" in said
+
+
+def test_revisions_are_not_mixed(released, capsys):
+    old = released / "programs/coordinator.js"
+
+    for other in (program("coordinator", old), ["--scenarios", str(released / "one-record.toml")]):
+        assert run([*RUN, *program("store", STORE), *other]) == Exit.USAGE
+        assert "of revision 1" in capsys.readouterr().err
+    with pytest.raises(ValueError, match="revision 2"):
+        Cluster(programs={"coordinator": ["node", old]})
+
+
+@pytest.mark.parametrize(
+    "only", [["--only", "offsets-around-53-bits"], pytest.param([], marks=pytest.mark.long)]
+)
+def test_the_examples_pass_together(only, capsys):
+    both = [*program("store", STORE), *program("coordinator", COORDINATOR)]
+
+    assert run([*RUN, *only, *both]) == Exit.OK
+    assert "the store and the coordinator pass" in capsys.readouterr().out
+
+
+@pytest.fixture
+def wrong_store(tmp_path):
+    return edited(STORE, tmp_path, ('case "Holds": return this.onHolds(event);', ""))
+
+
+def test_a_wrong_answer_names_its_role_and_is_played_again(wrong_store, capsys):
+    command = [*RUN, "--role", "vnode", "--reference", *program("store", wrong_store)]
+
+    assert run(command) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert said.splitlines()[-1].startswith("the store fails")
+    again = shlex.split(re.search("again: malachi-model conform run (.*)", said)[1])
+    assert run(["conform", "run", "--no-shrink", *again]) == Exit.BROKEN
+
+
+def test_a_broken_promise_is_blamed_on_the_program_that_breaks_it_alone(tmp_path):
+    roles = Roles(coordinator=lambda node, _: (node, ()))
+    programs = Programs({role: partial(RoleServer, role, roles) for role in ROLES}, tmp_path)
+    failure = play(programs, "idle-head").failure
+
+    assert failure.roles == ROLES
+    assert blame(failure, partial(play, name="idle-head"), programs).roles == ("coordinator",)
+
+
+def test_the_examples_survive_three_lost_disks_and_a_new_broker_in_a_cluster():
+    both = {"store": ["node", STORE], "coordinator": ["node", COORDINATOR]}
+    with Cluster(programs=both, check_invariants=True) as cluster:
+        cluster.create_topic("t")
+        for broker in cluster.brokers:
+            cluster.produce("t", broker.encode())
+            cluster.lose_disk(broker)
+            cluster.settle()
+            assert cluster.health().is_healed
+        new = cluster.add_broker()
+        cluster.retire_broker("b1")
+        cluster.settle()
+        for broker in ("b1", "b2", "b3", new):
+            cluster.stop(broker)
+        cluster.start(new)
+
+        assert [record.value for record in cluster.consume("t")] == [b"b1", b"b2", b"b3"]
+
+
+@pytest.mark.parametrize("how", ["closed", "forgotten", "failed"])
+def test_the_processes_of_a_cluster_end(how, wrong_store, tmp_path):
+    command = ["sh", "-c", 'echo $$ >> "$0"; exec node "$1"', tmp_path / "ids", wrong_store]
+    cluster = Cluster(brokers=2, replicas=2, programs={"store": command})
+    cluster.create_topic("t")
+
+    if how == "closed":
+        cluster.close()
+        with pytest.raises(ValueError, match="have ended"):
+            cluster.produce("t", b"a")
+    elif how == "failed":
+        with pytest.raises(AssertionError, match="The store breaks TGT-6, TGT-8"):
+            cluster.produce("t", b"a")
+    else:
+        del cluster
+        gc.collect()
+
+    first, second = map(int, (tmp_path / "ids").read_text().split())
+    for process in (first, second):
+        with pytest.raises(ProcessLookupError):
+            os.getpgid(process)
+
+
+@pytest.mark.parametrize(
+    "programs", [{"stor": "x"}, {"store": ""}, {"store": 5}, {"store": "no-such-program"}, "node"]
+)
+def test_a_cluster_refuses_wrong_programs(programs):
+    with pytest.raises((TypeError, ValueError)):
+        Cluster(programs=programs)
