@@ -21,7 +21,7 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Delivery, Start
-from malachi_model.reference.target.messages import Append, Handover, Send, Stored
+from malachi_model.reference.target.messages import Append, Handover, Send, SendTail, Stored
 from malachi_model.reference.target.values import Disk
 
 ALONE = Bounds(brokers=1, replicas=1, requests=("p1 asks f1 to produce a",))
@@ -127,6 +127,20 @@ def test_the_judge_of_the_random_runs_confirms_a_counterexample(limits, roles, i
 
 def test_a_message_arrives_twice_only_where_the_scope_says_so():
     assert counterexample(ROLLED, Roles(store=store_that_stores_a_batch_again))[1] is None
+
+
+def test_a_store_gets_what_it_sends_to_itself():
+    def echoing(node, event):
+        node, sends = store.step(node, event)
+        if isinstance(event.message, Append):
+            return node, (Send("b1", SendTail(event.message.segment, 0, "b1")), *sends)
+        return node, sends
+
+    limits = replace(ALONE, goals={"it answers itself": ("b1 -> b1: Tail",)})
+
+    report = search(build_model("test", limits, Roles(store=echoing)))
+
+    assert (report.verdict, report.goals[0].reached) == ("holds", True)
 
 
 def test_a_breach_in_the_first_run_is_a_counterexample_with_its_messages():

@@ -211,18 +211,20 @@ class TargetScope:
 def _peers(
     layout: Layout, node: Address, nodes: Sequence[Address], lost: Sequence[Pattern]
 ) -> tuple[Address, ...]:
-    """Return the nodes to which a node has a link.
+    """Return the nodes to which a node has a link. That of a store to itself comes last.
 
     A scope that cuts links also leaves out those that today's roles never use.
     """
+    peers = [to for to in nodes if to != node]
+    if node in layout.brokers:
+        peers.append(node)
     if not lost:
-        return tuple(to for to in nodes if to != node)
+        return tuple(peers)
     callers = {*layout.frontends, *layout.coordinators}
     return tuple(
         to
-        for to in nodes
-        if to != node
-        and not {node, to} <= callers
+        for to in peers
+        if not {node, to} <= callers
         and not all(any_matches(lost, node, to, kind) for kind in KINDS)
     )
 
