@@ -1,10 +1,12 @@
 """Does the proof of the target pass an edit that loses records?
 
-    python -m bench.lossy_edits [PATCH_OR_FOLDER...] [--whole]
+    python -m bench.lossy_edits [PATCH_OR_FOLDER...] [--whole] [--runs N]
 
 Each patch is applied to `reference/` of a copy of the source. A row has the verdict and the CPU
-time of `prove --protocol target --edited`, which runs only the obligations that the edit touches,
-and stops at its first counterexample. The exit code is 1 if a patch is proved or cannot be judged.
+time of `prove --protocol target --edited`, which stops at its first counterexample. It tries the
+obligations that run edited code, then a sample of them with wider bounds, then runs if the edit is
+undecided, and last the other obligations that the edit touches. The exit code is 1 if a patch is
+proved or cannot be judged.
 """
 
 import argparse
@@ -20,7 +22,7 @@ from bench.checkouts import ROOT, Checkout
 from bench.design_changes import PatchError, patched
 
 PATCHES = ROOT / "tests/data/lossy_edits"
-PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--runs", "0", "--format", "json")
+PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--format", "json")
 
 
 def verdict_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
@@ -41,6 +43,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("paths", nargs="*", type=Path, default=[PATCHES], metavar="PATCH_OR_FOLDER")
     parser.add_argument("--whole", action="store_true", help="also run the untouched obligations")
+    parser.add_argument("--runs", default="200", metavar="N", help="the most runs near an edit")
     given = parser.parse_args()
     patches = [
         patch
@@ -57,7 +60,7 @@ def main() -> int:
             begun = cpu_seconds_of_children()
             try:
                 with patched(copy, patch):
-                    verdict, reason = verdict_of(copy.run(*command))
+                    verdict, reason = verdict_of(copy.run(*command, "--runs", given.runs))
             except PatchError as error:
                 verdict, reason = "does not fit", str(error)
             verdicts[verdict] += 1

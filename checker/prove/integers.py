@@ -159,16 +159,16 @@ class Number:
     def __mul__(self, other: object) -> int:
         if type(other) is tuple and DECIDERS and hasattr(DECIDERS[-1], "repeated"):
             return cast("int", DECIDERS[-1].repeated(other, self))  # as in `(request,) * count`
-        if type(other) is not int:
+        if not isinstance(other, int) or (is_symbolic(other) and not _samples()):
             raise NotSymbolicError(f"the product of {self} and {other} is not linear")
-        return _multiply(self, other)
+        return _multiply(self, int(other))
 
     __rmul__ = __mul__
 
     def __floordiv__(self, other: object) -> int:
-        if type(other) is not int or other < 1:
+        if not isinstance(other, int) or is_symbolic(other) or int(other) < 1:
             raise NotSymbolicError(f"{self} can only be divided by a positive constant")
-        return cast("int", _active_decider().quotient(self, other))
+        return cast("int", _active_decider().quotient(self, int(other)))
 
     def __eq__(self, other: object) -> bool:
         if not is_integer(other):

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar, cast
+from typing import Generic, Protocol, TypeVar, cast
 
 from malachi_model.checker.prove.integers import DECIDERS, Atom, KnownBounds, Number, unknown
 from malachi_model.checker.prove.solving import Clause, Solver, Values
@@ -146,11 +146,30 @@ class _PathSoFar:
     quotients: dict[str, tuple[Number, int]] = field(default_factory=dict)
 
 
+class Guide(Protocol):
+    """Leads an `Explorer` along some paths, where there are too many to take them all."""
+
+    def option(self, name: str, count: int) -> int:
+        """Return which of so many options to take."""
+
+    def prefers(self, atom: Atom) -> bool:
+        """Return whether a comparison shall hold, if it can come out both ways."""
+
+    def goes_on(self) -> bool:
+        """Begin the next path, if one is left."""
+
+
 class Explorer(Draw):
     """Explores all paths of a function, supplying its values and deciding its comparisons."""
 
-    def __init__(self, solver: Solver | None = None, samples: tuple[int, ...] = ()) -> None:
+    def __init__(
+        self,
+        solver: Solver | None = None,
+        samples: tuple[int, ...] = (),
+        guide: Guide | None = None,
+    ) -> None:
         super().__init__()
+        self.guide = guide
         self.samples = samples
         """The values that are tried, before giving up, where code needs an unknown's value."""
         self.solver = Solver() if solver is None else solver
@@ -210,7 +229,9 @@ class Explorer(Draw):
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
         """Return the option that this execution path takes; other paths take the others."""
-        if not self._is_replaying():
+        if self.guide is not None:
+            self._turns.append(_Decision(None, self.guide.option(name, len(options)), len(options)))
+        elif not self._is_replaying():
             self._turns.append(_Decision(None, 0, len(options), other=dict(self.witness)))
         taken = self._turns[self._sofar.position].taken
         self._sofar.position += 1
@@ -275,17 +296,27 @@ class Explorer(Draw):
     def _branch_on(self, atom: Atom) -> _Decision:
         """Find the feasible branches of a comparison, take the first, and return the decision."""
         is_met = atom.is_true(self.witness)
+        if self.guide is not None and self.guide.prefers(atom) == is_met:
+            return self._take(atom, self.witness)
         other = self._values_flipping(atom, is_met=is_met)
         if other is None:
             further = atom.negated if is_met else atom
             other = self.solver.satisfying_values(further, beside=self.witness)
         if other is None:
             return _Decision(atom, 0 if is_met else 1, 1)
+        if self.guide is not None:
+            return self._take(atom, other)
         mine = dict(self.witness)
         first, second = (mine, other) if is_met else (other, mine)
         self.witness = first
         self.solver.push((atom,))
         return _Decision(atom, 0, 2, frames=1, other=second)
+
+    def _take(self, atom: Atom, witness: Values) -> _Decision:
+        """Take the branch that some values lead into, and never come back for the other."""
+        self.witness, holds = witness, atom.is_true(witness)
+        self.solver.push((atom if holds else atom.negated,))
+        return _Decision(atom, 0 if holds else 1, 2, frames=1)
 
     def _values_flipping(self, atom: Atom, *, is_met: bool) -> Values | None:
         """Try, without the solver, to find values on this path that reverse the truth of `atom`.
@@ -303,6 +334,10 @@ class Explorer(Draw):
 
     def _backtrack(self) -> bool:
         """Backtrack to the last unexplored branch and take it; return whether there was one."""
+        if self.guide is not None:
+            self._drop_decisions(0)
+            self.witness = {}
+            return self.guide.goes_on()
         while self._turns:
             turn = self._turns[-1]
             self._drop_decisions(len(self._turns) - 1)

@@ -16,10 +16,11 @@ from malachi_model.checker.prove.target import last_proof, names, narrowing
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
+from malachi_model.checker.prove.target.sampling import Sampler
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.substitutes import edited_originals
 from malachi_model.checker.prove.target.typed import UncoveredError, build, field_types
-from malachi_model.checker.prove.target.uniformity import bounded_uses
+from malachi_model.checker.prove.target.uniformity import bounded_parts, bounded_uses
 from malachi_model.reference import target
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import store, values
@@ -86,6 +87,8 @@ def test_the_list_of_narrowings_names_what_exists_and_is_printed(capsys):
         for kind, fields in kinds.items():
             assert fields.items() <= field_types(kind).items()
             assert all(f"{kind.__name__}.{name}" in shown for name in fields)
+    for kinds in narrowing.FIXED.values():
+        assert all(fields.keys() <= field_types(kind).keys() for kind, fields in kinds.items())
     assert narrowing.CASES.keys() <= obligations().keys()
     branches = branches_of(modules_in(target))
     assert narrowing.UNTAKEN.keys() <= {name for it in branches for name in (it.name, it.function)}
@@ -109,12 +112,45 @@ def test_a_statement_that_could_tell_small_inputs_from_large_ones_is_found(state
     assert bool(list(bounded_uses(ast.parse(statement)))) == is_bounded
 
 
+def test_a_bound_counts_for_its_whole_function_but_not_for_the_other_cases_of_a_match():
+    def parts(first, other):
+        source = f"def f(x):\n {first}\n match x:\n  case 1: return x[1:]\n  case 2: {other}"
+        return [ast.dump(part) for part, _, _ in bounded_parts(ast.parse(source).body[0])]
+
+    assert parts("y = 1", "return y") == parts("y = 1", "return 0") != parts("y = 2", "return y")
+    assert parts("y = len(x)", "return y") != parts("y = len(x)", "return y - 1")
+
+
+@pytest.mark.slow
+def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
+    name, sampler = "a vnode gets Joined", Sampler(90, {"target.vnode._receive"})
+    with edited("vnode", "if pair[0] != sender", "if sender not in vnode.handovers"):
+        proof, sample = prove_obligation(name), prove_obligation(name, sampler=sampler)
+
+    assert {law["verdict"] for law in proof["laws"]} == {"proved"}
+    refuted = [law["law"] for law in sample["laws"] if law["refuted"]]
+    assert refuted == ["a_handover_stays_until_it_is_confirmed"]
+    assert not sample["taken"]
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("a vnode gets Forward", "a frontend gets View")
+@pytest.mark.parametrize("name", [name for name in obligations() if " gets " in name])
+def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
+    result = prove_obligation(name, sampler=Sampler(150))
+
+    assert result["unknown"] is None
+    assert {law["verdict"] for law in result["laws"]} == {"proved"}
+
+
 def test_the_names_and_keys_of_the_proof_fall_where_it_says():
     settings = values.Settings((values.Disk("b1", 0),), 1, tokens=Map(names.TOKENS))
     owners = [owner_of(settings, {*names.TOKENS}, name) for name in (names.NAME, names.OTHER)]
 
     assert owners == [names.SUCCESSOR, names.OWNER]
     assert [position_of(key, 1 << names.BITS) // 2 for key in names.KEYS] == [0, 1]
+    assert all(position_of(key, 1 << names.BITS) == at for key, at in names.POSITIONS.items())
+    assert all(position_of(name.encode(), 1 << 32) == at for name, at in names.HASHES.items())
 
 
 @pytest.mark.parametrize(("module", "name"), [(values, "encoded_size"), (store, "len")])
@@ -193,3 +229,12 @@ def test_a_failure_that_a_run_reaches_comes_with_that_run():
 
     assert "does harm" in next(reached.lines())
     assert reached.as_json()[0]["moves"]
+
+
+def test_a_run_refutes_an_undecided_proof_only_if_it_harms_records():
+    (loss,) = reaching.look_for_harm("T05", 1, 1).as_results()
+    (stall,) = reaching.look_for_harm("T92", 1, 1).as_results()
+
+    assert loss["laws"][0]["verdict"] == "refuted"
+    assert not stall["laws"]
+    assert "other harm" in stall["unknown"]

@@ -34,15 +34,17 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     """Prove what has been touched since the last recorded proof, up to a refutation or a limit."""
     last = LastProof()
     names = last.touched(obligations())
+    tasks = list(dict.fromkeys([*(last.running(names) or names), *last.samples(names), *names]))
     try:
-        results = target.prove_until_refuted(names, ProofSetup(timeout=limit), None, jobs, limit)
+        done = target.prove_until_refuted(tasks, ProofSetup(timeout=limit), None, jobs, limit)
     except RuleError as error:
         return ProofNews("unknown", [f"The proof is undecided: {error}"], [], names)
+    results = target.without_quiet_samples(done)
     refuted: dict[str, Any] = {
         result["step"]: law for result in results for law in result["laws"] if law["refuted"]
     }
     held = [it["step"] for it in results if not it["unknown"] and it["step"] not in refuted]
-    left = [name for name in names if all(result["step"] != name for result in results)]
+    left = [name for name in tasks if all(result["step"] != name for result in done)]
     for law in refuted.values():
         said = f"No longer proved where {law['refuted']['label']} [{law['clause']}]"
         return ProofNews("refuted", [said, TOO_NARROW, f"To see the step: {COMMAND}"], held, left)

@@ -1,20 +1,33 @@
-"""After a counterexample of the target's proof: does a run from the first state go wrong too?"""
+"""Where the target is not proved: does a run from the first state go wrong?"""
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
+from malachi_model.checker.model.network.random_runs import (
+    Run,
+    play_seed,
+    shrink,
+)
+from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.model.sampling.near_edit import NearEdit
 from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
-from malachi_model.checker.prove.target.large_runs import LONGEST_LINE, SHOWN_STEPS
+from malachi_model.checker.prove.proof_run import Plain, crashed_result
+from malachi_model.checker.prove.target.large_runs import (
+    LONGEST_LINE,
+    ON_RECORDS,
+    SHOWN_STEPS,
+    refuted_by_a_run,
+)
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.rule_edits import rule_edit
 from malachi_model.checker.support.wording import counted, cut_middle
 
+NEAR_RUNS = "runs near the edit"
 TOO_NARROW = (
     "Either the harm is rare, or the change is safe and the invariant is too narrow for it."
 )
@@ -26,6 +39,7 @@ class Reached(NamedTuple):
     runs: int
     harmful: Run | None = None
     remark: str | None = None
+    false_guarantee: str | None = None
 
     def lines(self) -> Iterator[str]:
         """Yield the report."""
@@ -39,8 +53,25 @@ class Reached(NamedTuple):
             yield f"No harm in {counted(self.runs, 'random run')}. {TOO_NARROW}"
         else:
             yield "The state before satisfies the invariant, but it may be one that no run reaches."
+        if self.false_guarantee is not None:
+            yield f"A run does reach a false guarantee: {self.false_guarantee}."
         if self.remark is not None:
             yield self.remark
+
+    def as_results(self) -> list[Plain]:
+        """Return what the runs add to an undecided proof. Only harm to records refutes it."""
+        what = "a run near the edit"
+        if self.harmful is not None:
+            player = self.harmful.player
+            for breach in player.breaches:
+                if breach.invariant in ON_RECORDS:
+                    steps = list(enumerate(player.played, 1))[-SHOWN_STEPS:]
+                    return [refuted_by_a_run(NEAR_RUNS, what, breach, steps)]
+            return [crashed_result(NEAR_RUNS, f"one does other harm: {player.breaches[0].harm}")]
+        if self.false_guarantee is not None and " breaks this: " in self.false_guarantee:
+            breach = Breach(each_message_keeps_its_guarantee.__name__, self.false_guarantee)
+            return [refuted_by_a_run(NEAR_RUNS, what, breach, ())]
+        return [] if self.remark is None else [crashed_result(NEAR_RUNS, self.remark)]
 
     def as_json(self) -> list[dict[str, object]]:
         """Return the value of the field `reached`."""
@@ -73,5 +104,4 @@ def _play(defect: str | None, most: int, workers: int) -> Reached:
         near.play_round(most - tally.runs, workers)
     if tally.failing is not None:
         return Reached(tally.runs, watcher.shrink_trial(tally.failing))
-    news = tally.false_guarantee
-    return Reached(tally.runs, remark=news and f"A run does reach a false guarantee: {news}.")
+    return Reached(tally.runs, false_guarantee=tally.false_guarantee)

@@ -3,10 +3,12 @@
 import math
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from textwrap import fill
 from typing import Any
 
 from malachi_model.checker.commands.proofs.durability import WIDTH
+from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_harm
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
@@ -15,8 +17,15 @@ from malachi_model.checker.prove.target.constants import untested_constants
 from malachi_model.checker.prove.target.guards import EVIDENCE, doubts, doubts_of_uniformity
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.lemmas import CONCLUSION
-from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES, UNTAKEN, Bounds, narrowings
+from malachi_model.checker.prove.target.narrowing import (
+    QUORUM_SIZES,
+    UNTAKEN,
+    WIDER,
+    Bounds,
+    narrowings,
+)
 from malachi_model.checker.prove.target.obligations import ROLES, obligations
+from malachi_model.checker.prove.target.sampling import sample_named
 from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
@@ -36,6 +45,7 @@ COVERED = (
 ASSUMPTIONS = (
     "a vnode's log is linearizable, and further vnodes join as the second does",
     "no node lies, a store is told of damage, and a blank disk gets an id that none has had",
+    "no client has # in its name, or uses the id of a request for other records",
     "a role treats what lies beyond the bounds as it treats what lies within them",
 )
 LEFT_OUT = {
@@ -84,10 +94,12 @@ def prove_target(
     is_edited: bool = False,
     records: bool = False,
     is_uniform: bool = False,
+    runs: int = 0,
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
-    `words` or `is_edited` choose a part of them. Raises RuleError if a rule misbehaves.
+    `words` or `is_edited` choose a part of them. Up to `runs` random runs may refute an edit that
+    they leave undecided. Raises RuleError if a rule misbehaves.
     """
     is_default = not words and not defect and Bounds(asked.replicas, asked.segments) == Bounds()
     if (is_edited or records) and (not is_default or is_edited == records):
@@ -100,26 +112,52 @@ def prove_target(
     chosen = {*touched, CONCLUSION} if is_edited else chosen_obligations(every, words)
     names = [name for name in dict.fromkeys(touched + every) if name in chosen]
     part = f"{len(names)} of " if len(names) < len(every) else ""
-    cost = "the whole proof takes about two CPU minutes"
+    cost = "the whole proof takes about four CPU minutes"
     complain(f"{part}{counted(len(every), 'obligation')} to prove; {cost}")
-    results = prove_until_refuted(names, asked, defect, jobs)
-    results.sort(key=lambda result: every.index(result["step"]))
-    if not any(law["refuted"] for each in results for law in each["laws"]):
+    is_theorem = is_edited or not part
+    unsure = doubts_of_uniformity(last) if is_theorem and not is_uniform else []
+    samples = last.samples(names) if is_theorem else []
+    try_runs = cache(partial(_results_of_runs, asked, defect, runs if samples else 0, jobs))
+
+    # All that runs edited code comes first, since a counterexample ends the proof.
+    first = last.running(names) or names
+    results = without_quiet_samples(prove_until_refuted(first + samples, asked, defect, jobs))
+    rest = [name for name in names if name not in first]
+    if rest and not _is_refuted(results):
+        if (unsure or _is_undecided(results)) and _is_refuted(try_runs()):
+            results += try_runs()
+        else:
+            results += prove_until_refuted(rest, asked, defect, jobs)
+    results.sort(key=lambda result: [*every, result["step"]].index(result["step"]))
+    if not _is_refuted(results):
         _note_crashes(results, is_whole=not part)
-        if part and not is_edited:
+        if is_theorem:
+            open_points = [*doubts(results, last.called_outside(names) if part else ()), *unsure]
+        else:
             left = counted(len(every) - len(names), "obligation")
             open_points = [(REST, f"it needs the other {left} too")]
-        else:
-            open_points = list(doubts(results, last.called_outside(names) if part else ()))
-            open_points += [] if is_uniform else doubts_of_uniformity(last)
         compared = {number for each in results for number in each.get("constants", ())}
-        is_undecided = any(each["unknown"] for each in results)
-        if is_undecided or untested_constants(compared) or dict(open_points).keys() - {REST}:
-            results += _refutation_by_runs(asked, defect)
+        if _is_undecided(results) or untested_constants(compared) or (is_theorem and open_points):
+            results += try_runs()
         elif records:
             last_proof.record(results)
         results += [crashed_result(what, why) for what, why in open_points]
     return [{key: each[key] for key in each if key not in EVIDENCE} for each in results]
+
+
+def _is_refuted(results: Iterable[Any]) -> bool:
+    return any(law["refuted"] for result in results for law in result["laws"])
+
+
+def _is_undecided(results: Iterable[Any]) -> bool:
+    return any(result["unknown"] for result in results)
+
+
+def without_quiet_samples(results: Iterable[Any]) -> list[Any]:
+    """Drop the results of the samples that have found nothing, since they prove nothing."""
+    return [
+        it for it in results if not sample_named(it["step"]) or it["unknown"] or _is_refuted([it])
+    ]
 
 
 def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
@@ -133,12 +171,16 @@ def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
             law.update(verdict="unknown", unknown=result["unknown"])
 
 
-def _refutation_by_runs(asked: ProofSetup, defect: str | None) -> list[Plain]:
-    """Return the result of the runs with large sizes if one breaks the theorem, else nothing."""
+def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int) -> list[Plain]:
+    """Return the result of the first run that does harm: with large sizes, or near the edit."""
     complain(f"the proof is undecided: trying {LARGE_RUNS}")
     found: list[Plain] = []
     proof_run.prove_in_parallel([LARGE_RUNS], asked, defect, 1, found.append, worker.__name__)
-    return [each for each in found if each["laws"]]
+    if _is_refuted(found):
+        return found
+    if runs:
+        complain(f"trying up to {runs:,} {NEAR_RUNS}")
+    return look_for_harm(None, runs, jobs).as_results()
 
 
 def chosen_obligations(every: Sequence[str], words: Sequence[str]) -> list[str]:
@@ -223,6 +265,8 @@ def print_narrowings(asked: ProofSetup) -> None:
     """Print all that narrows an input, and the branches that need no path."""
     say("each input takes every value of its type, except:")
     print_lines(f"  {line}" for line in narrowings(Bounds(asked.replicas, asked.segments)))
+    say("after an edit, a sample of paths has wider bounds:")
+    print_lines(f"  {line}" for line in WIDER)
     say("some path has to take each branch of the roles, except:")
     print_lines(f"  {branch}. {reason}" for branch, reason in UNTAKEN.items())
 
@@ -235,15 +279,20 @@ def print_lines(lines: Iterable[str]) -> None:
 
 def is_an_obligation(step: str) -> bool:
     """Whether a refuted result is about one step from any state, and not about a whole run."""
-    return step != LARGE_RUNS
+    return step not in {LARGE_RUNS, NEAR_RUNS}
 
 
 def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
     """Print the run or the step that breaks a condition."""
-    if step == LARGE_RUNS:
-        print_run(law)
-    else:
+    if is_an_obligation(step):
         print_counterexample(law)
+        return
+    print_run(law)
+    if step == LARGE_RUNS:
+        say(
+            "The run begins with an empty range."
+            " It has no fault, and the newest message arrives first."
+        )
 
 
 def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
@@ -263,16 +312,14 @@ def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
 
 
 def print_run(law: Any) -> None:  # noqa: ANN401 - JSON
-    """Print the end of a run with large sizes that breaks an invariant."""
+    """Print the end of a run that breaks an invariant."""
     shown = law["refuted"]
     _print_wrapped(f"REFUTED by {shown['label']} [{law['clause']}]")
     for heading, lines in (("its last steps", shown["before"]), ("the harm", shown["after"])):
-        say(f"{heading}:")
+        if lines:
+            say(f"{heading}:")
         for line in lines:
             _print_wrapped(f"  {line}", "      ")
-    say(
-        "The run begins with an empty range. It has no fault, and the newest message arrives first."
-    )
 
 
 def _print_wrapped(text: str, indent: str = "  ") -> None:

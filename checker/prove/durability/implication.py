@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 import z3
 
@@ -42,10 +42,14 @@ class ClaimSolver:
     solver need not be asked again.
     """
 
-    def __init__(self, timeout: float, hear: Hearer | None = None) -> None:
+    def __init__(
+        self, timeout: float, hear: Hearer | None = None, options: Iterable[tuple[str, int]] = ()
+    ) -> None:
         self._context = z3.Context()  # so that no earlier step changes how Z3 searches
         self._solver = z3.SimpleSolver(self._context)
         self._solver.set("timeout", round(min(max(1, timeout * 1000), NO_LIMIT)))
+        for option, value in options:
+            self._solver.set(option, value)
         self._hear = hear
         self._parsed: dict[str, z3.BoolRef] = {}
         self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
@@ -64,23 +68,30 @@ class ClaimSolver:
         if not left:
             return None
         doubt = smtlib(negation(all_of(*left)))
-        given = {self._parsed_term(each).get_id(): each for each in facts}
+        terms = [*map(self._parsed_term, facts)]
+        given = {term.ast.value: text for term, text in zip(terms, facts, strict=True)}
         self._solver.push()
         try:
             self._solver.add(self._parsed_term(doubt))
-            answer = self._solver.check(*map(self._parsed_term, facts))
+            answer = self._check(terms)
             if self._hear is not None:
                 self._hear(_smt_script((*facts, doubt)) + "\n(check-sat)", str(answer))
             if answer == z3.unknown:
                 raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
             if answer == z3.sat:
                 return self._evaluator_for(self._solver.model())
-            core = frozenset(given[each.get_id()] for each in self._solver.unsat_core())
+            core = frozenset(given[each.ast.value] for each in self._solver.unsat_core())
         finally:
             self._solver.pop()
         for claim in left:
             self._cores[claim].append(core)
         return None
+
+    def _check(self, assumed: Sequence[z3.BoolRef]) -> z3.CheckSatResult:
+        """Act like `Solver.check`, but without its slow check of each argument."""
+        array = (z3.Ast * len(assumed))(*(term.ast for term in assumed))
+        context, solver = self._context.ref(), self._solver.solver
+        return z3.CheckSatResult(z3.Z3_solver_check_assumptions(context, solver, len(array), array))
 
     def _parsed_term(self, text: str) -> z3.BoolRef:
         if text not in self._parsed:

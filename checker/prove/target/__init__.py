@@ -7,12 +7,14 @@ and keeps its own state and its messages true. Each of their `obligations` must 
 satisfies its premise.
 
 The guarantees are in `model/network/guarantees.py`. `requests` says when a removal was requested,
-and `quorums` covers other numbers of replicas.
+`parts` what the id of a part stands for, and `quorums` covers other numbers of replicas. `paced`
+shows that pacing only holds messages back.
 
-`typed` makes the inputs from their types, with the help of `listings` and `arbitrary`. `narrowing`
-lists all that they leave out, and `closure` shows that the results of a step are inputs again.
-`substitutes` has the functions that are replaced while the roles run. `guards` looks for code that
-no path has tried. If the proof is undecided, `large_runs` looks for a counterexample on plain
-values. `last_proof` tells which obligations an edit touches, and `uniformity` which edits may act
-otherwise beyond the bounds.
+`typed` makes the inputs from their types, with the help of `listings`, `arbitrary`, `members`,
+`proposals` and `surveys`. `narrowing` lists all that they leave out, and `closure` shows that the
+results of a step are inputs again. `substitutes` has the functions that are replaced while the
+roles run. `guards` looks for code that no path has tried.
+
+`last_proof` tells which obligations an edit touches, and `uniformity` which edits may act otherwise
+beyond the bounds. `sampling` looks for a counterexample there, and `large_runs` on plain values.
 """

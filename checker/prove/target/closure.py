@@ -1,7 +1,7 @@
 """Closes the induction: what a step leaves or sends is again something that the inputs cover.
 
-Each value has the type that its field declares. Each segment, topic and closing keeps the invariant
-that `listings` and `arbitrary` assume of it, in whichever field or message it occurs.
+Each value has the type that its field declares. Each segment, topic, closing, membership and
+proposal keeps the invariant that is assumed of it, in whichever field or message it occurs.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -13,6 +13,8 @@ from malachi_model.checker.model.network.history import History
 from malachi_model.checker.prove.target.arbitrary import a_closing_has_only_answers_to_its_fences
 from malachi_model.checker.prove.target.history import Origin
 from malachi_model.checker.prove.target.lazy import AnySet, Few, Lazy, is_kept
+from malachi_model.checker.prove.target.members import enough_brokers_stay_in_service
+from malachi_model.checker.prove.target.proposals import a_proposal_is_a_head_for_frontends
 from malachi_model.checker.prove.target.records import Chunk, Run
 from malachi_model.checker.prove.target.requests import only_its_role_sends_it
 from malachi_model.checker.prove.target.scene import Scene
@@ -27,7 +29,8 @@ from malachi_model.checker.prove.target.typed import (
 from malachi_model.checker.support.formulas import Formula, any_of, equal
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.closing import Closing
-from malachi_model.reference.target.values import Segment, Topic
+from malachi_model.reference.target.values import Membership, Segment, Topic
+from malachi_model.reference.target.vnode import Proposal
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record, TopicName
 
@@ -46,16 +49,16 @@ def a_view_shows_what_was_requested(true_topics: Sequence[Topic], view: Topic) -
     """[TGT-21] A view has the ranges, the policy and the version that its vnode once had."""
     if any(view is topic for topic in true_topics):
         return True
-    if not (view.logs or view.metadata.ranges or view.metadata.topics):
-        return equal(view.version, 0)
+    is_empty = not (view.logs or view.metadata.ranges or view.metadata.topics)
     return any_of(
+        is_empty and equal(view.version, 0),
         *(
             equal(view.version, topic.version)
             for topic in tuple(true_topics)
             if topic.name == view.name
             if is_kept(topic, view, "metadata") or topic.metadata == view.metadata
             if set(topic.logs) == set(view.logs)
-        )
+        ),
     )
 
 
@@ -138,8 +141,14 @@ class _Walk:
             scene.require(a_view_shows_what_was_requested, scene.true_topics, value)
         elif kind is Closing:
             scene.require(a_closing_has_only_answers_to_its_fences, scene, value)
+        elif kind is Membership:
+            scene.require(enough_brokers_stay_in_service, scene, value)
+        elif kind is Proposal:
+            scene.require(a_proposal_is_a_head_for_frontends, scene.history, value)
         hints = field_types(kind)
         for name in value.lazy_changes if type(value) is Lazy else hints:
+            if kind is Proposal and name == "head":
+                continue  # the one segment that was never listed
             self.visit(getattr(value, name), hints[name], f"{kind.__name__}.{name}")
 
 

@@ -20,7 +20,9 @@ from malachi_model.checker.prove.target.closure import (
 )
 from malachi_model.checker.prove.target.history import key_of
 from malachi_model.checker.prove.target.lazy import changed_fields
-from malachi_model.checker.prove.target.names import NAME, OTHER, ROOT
+from malachi_model.checker.prove.target.names import COORDINATOR, NAME, OTHER, ROOT
+from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.requests import a_coordinator_makes_no_request
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import build
 from malachi_model.checker.support.formulas import Formula, all_equal, all_of, any_of, ascending
@@ -34,7 +36,7 @@ from malachi_model.reference.target.messages import (
     MoveReplica,
     Status,
 )
-from malachi_model.reference.target.values import Disk, Topic
+from malachi_model.reference.target.values import Disk, Segment, Topic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, SegmentId, TopicName
 
@@ -43,7 +45,12 @@ from malachi_model.spec.vocabulary import Broker, SegmentId, TopicName
 
 def an_inventory_was_once_true(history: History, inventory: Inventory) -> Formula:
     """[TGT-46] A coordinator keeps an inventory as a store has sent it."""
-    return guarantees.inventory(history, "c1", inventory)
+    return guarantees.inventory(history, COORDINATOR, inventory)
+
+
+def a_coordinator_keeps_no_brief_view(views: Map[TopicName, Topic]) -> Formula:
+    """[TGT-50] A coordinator knows of each segment that expires with a later one."""
+    return all_of(*map(guarantees.omits_nothing, views.values()))
 
 
 def a_coordinator_files_by_sender(
@@ -72,6 +79,11 @@ def a_move_follows_the_report_of_a_whole_copy(
 
 # Any coordinator.
 
+_ABOUT_A_LISTED_SEGMENT = {
+    *(narrowing.ONE_INVENTORY, narrowing.WITH_RACKS, narrowing.WITH_MEMBERS),
+    *(narrowing.TWO_INVENTORIES, narrowing.ALL_INVENTORIES, narrowing.LEFTOVER),
+}
+
 
 def _any_inventory(scene: Scene, disk: Disk, *about: SegmentId, **report: object) -> Inventory:
     name = f"inventory {disk.broker}"
@@ -80,6 +92,9 @@ def _any_inventory(scene: Scene, disk: Disk, *about: SegmentId, **report: object
         copies = copies.set(segment_id, build(scene, CopyReport, f"{name} copy {place}", **report))
     inventory = build(scene, Inventory, name, disk=disk, copies=copies)
     scene.consider(disk)
+    if Varies.NEW_DISKS not in scene.case.varies:
+        first = listings.disk_on(scene, "first", disk.broker)
+        scene.draw.assume(lambda: disk.id != first.id)
     scene.assume(an_inventory_was_once_true(scene.before, inventory))
     return scene.give(inventory)
 
@@ -102,18 +117,28 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
         both = listings.segment_id(scene), listings.segment_id(scene, "second segment")
         scene.draw.assume(lambda: both[0] < both[1])
         return [_any_inventory(scene, listings.disk_on(scene, "reported", brokers[0]), *both)]
-    has_one = case in {narrowing.ONE_INVENTORY, narrowing.WITH_RACKS}
-    if not has_one and case not in {narrowing.TWO_INVENTORIES, narrowing.ALL_INVENTORIES}:
+    if case not in _ABOUT_A_LISTED_SEGMENT:
         return []
     listed = next(iter(views[NAME].logs[ROOT].segments), None)
     if listed is None or (case is narrowing.TWO_INVENTORIES and listed.seal is None):
         raise ExcludedError("another case has this view")
-    if has_one:
-        return [_inventory_of(scene, scene.pick("it is from", *brokers), listed.id)]
-    if case is narrowing.ALL_INVENTORIES:
+    return _inventories_about(scene, listed)
+
+
+def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
+    case, brokers = scene.case, scene.brokers
+    if case in {narrowing.ALL_INVENTORIES, narrowing.LEFTOVER}:
         about = [listed.id] if scene.may("they have a copy") else []
         status, end = partial(scene.pick, "reported status", *Status), scene.integer("reported end")
-        return [_any_inventory(scene, it, *about, status=status, end=end) for it in listed.replicas]
+        found = [
+            _any_inventory(scene, it, *about, status=status, end=end) for it in listed.replicas
+        ]
+        if case is narrowing.LEFTOVER:
+            found.append(_inventory_of(scene, brokers[-1], listed.id, status=status))
+        return found
+    if case is not narrowing.TWO_INVENTORIES:
+        senders = (brokers[0], brokers[-1]) if case is narrowing.WITH_MEMBERS else brokers
+        return [_inventory_of(scene, scene.pick("it is from", *senders), listed.id)]
     inventories = []
     for broker in scene.pick("they are from", *combinations(brokers, 2)):
         status = partial(scene.pick, f"status at b{broker}", Status.FENCED, Status.DAMAGED)
@@ -121,15 +146,47 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
     return inventories
 
 
+def _wider_inventories(scene: Scene, views: Map[TopicName, Topic]) -> list[Inventory]:
+    """Return inventories of any brokers, about two segments that may be listed or not."""
+    logs = [
+        view.logs[range_id] for _, view in sorted(views.items()) for range_id in sorted(view.logs)
+    ]
+    listed = [segment.id for log in logs for segment in log.segments]
+    about = []
+    for name in (listings.SUBJECT, "second segment"):
+        is_listed = listed and scene.may(f"{name} is listed")
+        about.append(
+            scene.pick(f"{name} is", *listed) if is_listed else listings.segment_id(scene, name)
+        )
+    is_all = scene.may("all report both")
+    return [
+        _any_inventory(
+            scene,
+            listings.disk_on(scene, "reported", broker),
+            *(it for n, it in enumerate(about) if is_all or scene.may(f"b{broker} has copy {n}")),
+        )
+        for broker in scene.brokers
+        if is_all or scene.may(f"b{broker} has reported")
+    ]
+
+
 def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
     def views() -> Map[TopicName, Topic]:
         if scene.case is narrowing.NO_VIEW or (kind is not Tick and not scene.may("it has a view")):
             return Map()
-        names = (NAME, OTHER) if scene.case.name == narrowing.TWO_TOPICS.name else (NAME,)
-        return Map((name, listings.topic(scene, f"view of {name}", name)) for name in names)
+        has_two = scene.widen(
+            "it has two views", scene.case.name == narrowing.TWO_TOPICS.name, True
+        )
+        names = (NAME, OTHER) if has_two else (NAME,)
+        return Map(
+            (name, listings.topic(scene, f"view of {name}", name, listings.past_log))
+            for name in names
+        )
 
     def inventories() -> Map[Broker, Inventory]:
-        if kind is Tick:
+        if scene.case.is_wide:
+            found = _wider_inventories(scene, coordinator.views)
+        elif kind is Tick:
             found = _inventories_for_a_tick(scene, coordinator.views)
         else:
             heard = scene.brokers[: scene.pick("the inventories", 0, 1, 2)]
@@ -137,8 +194,9 @@ def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
         return Map((each.disk.broker, each) for each in found)
 
     def closings() -> Map[SegmentId, Closing]:
-        closing = arbitrary.closing(scene, "closing")
-        return Map({closing.segment.id: closing})
+        names = ("closing", "other closing")[: scene.widen("the closings", 1, 2)]
+        found = [arbitrary.closing(scene, name) for name in names]
+        return Map((closing.segment.id, closing) for closing in found)
 
     coordinator: Coordinator = build(
         scene, Coordinator, "coordinator", views=views, inventories=inventories, closings=closings
@@ -148,7 +206,7 @@ def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
 
 def take_step(scene: Scene, kind: type) -> None:
     """Let any coordinator take one step on any event of a kind."""
-    before, event = _any_coordinator(scene, kind), arbitrary.event(scene, kind, "c1")
+    before, event = _any_coordinator(scene, kind), arbitrary.event(scene, kind, COORDINATOR)
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
     if kind is not Start and any(isinstance(message, Expire) for _, message in scene.sends):
@@ -156,11 +214,13 @@ def take_step(scene: Scene, kind: type) -> None:
     new = changed_fields(before, after)
     inventories = new.get("inventories", Map())
     scene.require(a_view_is_kept_under_its_name, new.get("views", Map()))
+    scene.require(a_coordinator_keeps_no_brief_view, new.get("views", Map()))
     scene.require(a_coordinator_files_by_sender, inventories, new.get("closings", Map()))
     for inventory in inventories.values():
         if not scene.history.is_given(inventory):
             scene.require(an_inventory_was_once_true, scene.history, inventory)
     for _, message in scene.sends:
+        scene.require(a_coordinator_makes_no_request, message)
         if isinstance(message, MoveReplica):
             scene.require(a_move_follows_the_report_of_a_whole_copy, scene.history, before, message)
     require_closure(scene)

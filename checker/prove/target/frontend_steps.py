@@ -1,26 +1,33 @@
 """The obligations of a frontend: it passes on only what is true, to stores, vnodes and clients."""
 
+from functools import partial
+from itertools import combinations, product
+from operator import ne
 from typing import Any
 
 from malachi_model.checker.model.network.history import History
 from malachi_model.checker.model.network.nodes import crashed
-from malachi_model.checker.prove.target import arbitrary, listings, requests
+from malachi_model.checker.prove.target import arbitrary, listings, parts, requests, surveys
 from malachi_model.checker.prove.target.closure import (
     a_view_is_kept_under_its_name,
     require_closure,
 )
-from malachi_model.checker.prove.target.lazy import changed_fields, is_kept
-from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.lazy import changed_fields, is_copy_of, is_kept
+from malachi_model.checker.prove.target.names import FRONTEND, NAME
+from malachi_model.checker.prove.target.narrowing import Varies, most_entries
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import build
+from malachi_model.checker.prove.target.typed import any_of_type, build
 from malachi_model.checker.support.formulas import Formula, ascending
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.messages import (
+    Audited,
+    Commit,
     Consume,
     Fenced,
     Operate,
+    Part,
     Produce,
     Request,
     Response,
@@ -37,11 +44,14 @@ from malachi_model.spec.vocabulary import Cursor, Page, RangeId
 
 def a_job_keeps_its_request(history: History, key: RequestId, job: Job, asked: object) -> Formula:
     """[TGT-36] A job has the id and the operation of its request, whose arguments are valid."""
-    if key != job.request or job.operation is not asked:
+    operation = job.operation
+    if key != job.request:
         return False
-    if isinstance(asked, Consume) and isinstance(asked.cursor, Cursor):
-        return ascending(0, asked.cursor.source)
-    return not isinstance(asked, Produce) or history.is_batch_of(key, asked.records)
+    if isinstance(operation, Produce):  # perhaps a part, which no client has asked for
+        return operation.topic is NAME and history.is_batch_of(key, operation.records)
+    if isinstance(asked, Consume | Commit) and isinstance(asked.cursor, Cursor):
+        return operation is asked and ascending(0, asked.cursor.source)
+    return operation is asked
 
 
 def a_roll_waits_for_a_head(job: Job) -> Formula:
@@ -60,7 +70,17 @@ def a_job_holds_no_records_back(page: Page) -> Formula:
 
 def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
     def operation() -> object:
-        return arbitrary.operation(scene, f"{name}.operation", job.request, is_checked=True)
+        only = None if job.batch is None else Produce
+        return arbitrary.operation(scene, f"{name}.operation", job.request, only, is_checked=True)
+
+    def batch() -> RequestId | None:
+        is_part = scene.vary(Varies.PARTS, f"{name} is a part", False, True)
+        return arbitrary.request(scene, f"{name}.batch") if is_part else None
+
+    def places() -> object:
+        if job.batch is None:
+            return any_of_type(scene, tuple[int, ...], f"{name}.places")
+        return parts.any_places(scene, f"{name}.places", job.request, job.batch)
 
     def segment() -> Segment | None:
         if not scene.may(f"{name} has a segment"):
@@ -75,9 +95,9 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
         return build(scene, Page, f"{name}.page", records=(), cursor=cursor, skips=())
 
     narrowed: dict[str, object] = {"operation": operation, "segment": segment, "page": page}
-    if Varies.JOBS not in scene.case.varies:
-        narrowed |= {"given_up": None, "closing": None}
-        narrowed |= {} if kind is Served else {"segment": None}
+    narrowed |= {"batch": batch, "places": places}
+    if Varies.JOBS not in scene.case.varies and kind is not Served:
+        narrowed["segment"] = None
     job: Job = build(scene, Job, name, **narrowed | fixed)
     return job
 
@@ -85,14 +105,22 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
 def _any_jobs(scene: Scene, kind: type) -> list[Job]:
     """Return a job that the event may be about, and one that it is not about."""
     job = _any_job(scene, "job", kind)
+    if scene.case.is_wide:
+        return [job, *_wider_jobs(scene, job, kind)]
     if kind is Tick:  # which is about all jobs
         return [job]
     if kind is Fenced:
+        is_shared = Varies.SHARED_CLOSINGS in scene.case.varies
+        if is_shared:  # two heads with one id are the same, which saves paths
+            head = listings.head(scene)
+            scene.draw.made |= {"job.closing head": head, "other closing head": head}
         closing = arbitrary.closing(scene, "other closing")
         ranges = closing.segment.id.range_id, listings.segment_id(scene).range_id
         other = _any_job(scene, "other job", kind, closing=closing)
         pair = job.request.client, other.request.client
-        scene.draw.assume(lambda: ranges[0] != ranges[1] and pair[0] < pair[1])
+        scene.draw.assume(lambda: pair[0] < pair[1])
+        if not is_shared:
+            scene.draw.assume(lambda: ranges[0] != ranges[1])
         return [job, other]
     other = _any_job(scene, "other job", kind)
     request, known = other.request, (job.request, arbitrary.request(scene))
@@ -103,11 +131,35 @@ def _any_jobs(scene: Scene, kind: type) -> list[Job]:
     return [job, other]
 
 
+def _wider_jobs(scene: Scene, job: Job, kind: type) -> list[Job]:
+    names = ("other job", "third job")[: scene.pick("the other jobs", 0, 1, 2)]
+    others = [_any_job(scene, name, kind) for name in names]
+    ids, asking = [other.request for other in others], arbitrary.request(scene)
+    for pair in (*combinations([job.request, *ids], 2), *product([asking], ids)):
+        scene.draw.assume(partial(ne, *pair))
+    return others
+
+
+def _finished_parts(scene: Scene) -> Map[RequestId, tuple[Part, ...]]:
+    """Return the finished parts of the first job's batch, and with wider bounds of another."""
+    found, most = Map[RequestId, tuple[Part, ...]](), most_entries(scene.case)
+    for name in ("job.batch", "other job.batch")[:most]:
+        batch = arbitrary.request(scene, name)
+        if count := scene.pick(f"the finished parts of {name}", *range(most + 1)):
+            names = (f"{name} part {place}" for place in range(count))
+            found = found.set(
+                batch, tuple(parts.any_finished_part(scene, it, batch) for it in names)
+            )
+    return found
+
+
 def take_step(scene: Scene, kind: type) -> None:
     """Let any frontend take one step on any event of a kind."""
     jobs = _any_jobs(scene, kind)
-    before = build(scene, Frontend, "frontend", jobs=Map((job.request, job) for job in jobs))
-    event = arbitrary.event(scene, kind, "f1")
+    by_id = Map((job.request, job) for job in jobs)
+    before = build(scene, Frontend, "frontend", jobs=by_id, parts=partial(_finished_parts, scene))
+    narrowed = surveys.fields_of_an_audit(scene, "message") if kind is Audited else {}
+    event = arbitrary.event(scene, kind, FRONTEND, **narrowed)
     scene.sources = lambda: _sources(jobs[0])
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
@@ -119,19 +171,29 @@ def take_step(scene: Scene, kind: type) -> None:
     if not is_kept(before, after, "views"):
         scene.require(a_view_is_kept_under_its_name, after.views)
     for request, job in after.jobs.items():
-        new = changed_fields(before.jobs.get(request), job)
-        if new.keys() & {"request", "operation"}:
+        # A part is a changed copy of another job, whose other fields stay unread.
+        new = changed_fields(next((it for it in jobs if is_copy_of(it, job)), None), job)
+        if new.keys() & {"request", "operation"} or request != job.request:
             scene.require(a_job_keeps_its_request, scene.history, request, job, asked(request))
-        if new.keys() & {"segment", "operation"}:
-            scene.require(a_roll_waits_for_a_head, job)
-        if new.get("page") is not None:
-            scene.require(a_job_holds_no_records_back, new["page"])
+        _require_job(scene, job, new)
+    for batch, finished in changed_fields(before, after).get("parts", {}).items():
+        for part in finished:
+            scene.require(parts.a_finished_part_is_true, scene.history, batch, part)
     for _, sent in scene.sends:
         if isinstance(sent, Operate):
             scene.require(requests.a_command_is_that_of_its_client, event, sent, asked)
         elif isinstance(sent, Response):
             scene.require(requests.only_the_vnode_confirms_a_command, event, sent, asked)
     require_closure(scene, may_send=(Operate, Response))
+
+
+def _require_job(scene: Scene, job: Job, new: dict[str, Any]) -> None:
+    if new.keys() & {"request", "operation", "batch", "places"}:
+        scene.require(parts.a_part_knows_its_places, scene.history, job)
+    if new.keys() & {"segment", "operation"}:
+        scene.require(a_roll_waits_for_a_head, job)
+    if new.get("page") is not None:
+        scene.require(a_job_holds_no_records_back, new["page"])
 
 
 def _sources(job: Job) -> tuple[RangeId, ...]:

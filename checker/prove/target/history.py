@@ -14,7 +14,7 @@ from malachi_model.checker.model.network.history import (
 from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.target.lazy import Lazy, either_answer
-from malachi_model.checker.prove.target.names import NAME, code_of
+from malachi_model.checker.prove.target.names import COORDINATOR, FRONTEND, NAME, code_of
 from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of
 from malachi_model.checker.support.formulas import (
     Formula,
@@ -25,12 +25,14 @@ from malachi_model.checker.support.formulas import (
     equal,
     negation,
 )
-from malachi_model.reference.target.values import Disk, RequestId, Settings, Span
+from malachi_model.reference.target.values import Address, Disk, RequestId, Settings, Span
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
 
 WATCHED = (unknown("watched client"), unknown("watched number"))
 """The one request whose batch the history follows. It can be any."""
 Key = tuple[Any, ...]
+Owner = RangeId | RequestId | None
+"""The range of a log, or the batch of a part."""
 
 
 class Change(NamedTuple):
@@ -102,8 +104,10 @@ class AnyHistory(History):
     """The segments that the current obligation has named so far."""
     sources: Callable[[], Sequence[RangeId]] = tuple
     """Returns the ranges that the consume of the current obligation reads."""
-    given: Mapping[int, tuple[object, RangeId | None]] = field(default_factory=dict)
+    given: Mapping[int, tuple[object, Owner]] = field(default_factory=dict)
     """See `Scene.give`."""
+    parts: Sequence[RequestId] = ()
+    """The parts of batches that the current obligation has named so far."""
     base: Callable[..., Any] = any_value
     changes: tuple[Change, ...] = ()
     write: Write | None = None
@@ -121,9 +125,9 @@ class AnyHistory(History):
         changes = (Change(name, key, value) for name, value in values.items())
         return replace(self, changes=(*self.changes, *changes))
 
-    def is_given(self, value: object, range_id: RangeId | None = None) -> bool:
+    def is_given(self, value: object, owner: Owner = None) -> bool:
         """Whether a value is an input. A lemma shows that its invariant outlasts each change."""
-        return id(value) in self.given and self.given[id(value)][1] == range_id
+        return id(value) in self.given and self.given[id(value)][1] == owner
 
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how far the segments of a range have come."""
@@ -153,12 +157,38 @@ class AnyHistory(History):
 
     def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> Formula:
         """Whether these are all records of a request, and at least one."""
+        if type(records) is tuple:
+            return bool(records) and self._consists_of(request, [*map(_origin_of, records)])
         pieces = pieces_of(records, Records) or ()
         if len(pieces) != 1 or not isinstance(source := pieces[0].source, RequestId):
             return False
         _, first, count = pieces[0]
         is_whole = all_of(equal(first, 0), equal(count, self.count_of(request)))
         return all_of(_is_same_request(source, request), is_whole, ascending(1, count))
+
+    def some_parts(self, batch: RequestId) -> Sequence[RequestId]:  # noqa: ARG002 - `is_part` tells them apart
+        """Return the named parts. If one of them has a property, a part has it."""
+        return self.parts
+
+    def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> Formula:
+        """Whether the records of one id are those that another has at some places."""
+        return self._consists_of(part, [Origin(batch, place) for place in places])
+
+    def _consists_of(self, request: RequestId, origins: Sequence[Origin | None]) -> Formula:
+        claims = [equal(self.count_of(request), len(origins))]
+        for place, origin in enumerate(origins):
+            if origin is None or not isinstance(origin.source, RequestId):
+                return False
+            record = any_value("record", *request_key(origin.source), origin.offset)
+            claims.append(equal(any_value("record", *request_key(request), place), record))
+        return all_of(*claims)
+
+    def is_coordinator(self, node: Address) -> Formula:
+        """Whether an address is that of a coordinator."""
+        if node is COORDINATOR or node is FRONTEND:
+            return node is COORDINATOR
+        is_one: Formula = any_value("is_coordinator", code_of(node))
+        return is_one
 
     def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:  # noqa: ARG002 - an obligation has one consume
         """Return the range that a cursor of a consume points into."""
@@ -267,6 +297,12 @@ class AnySegment(SegmentHistory):
         is_it = _is_same_request(piece.source, write.request)
         is_here = all_equal(key_of(write.segment_id), self.key)
         return all_of(is_it, is_here, equal(write.offset + piece.first, offset), is_written)
+
+
+def _origin_of(record: Any) -> Origin | None:  # noqa: ANN401 - whatever a role takes for a record
+    """Return where a record comes from, or None if a role has made or changed it."""
+    is_read = type(record) is Lazy and not record.lazy_changes
+    return record.value if is_read and isinstance(record.value, Origin) else None
 
 
 def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`

@@ -6,7 +6,7 @@ They prove nothing. Where the proof is undecided, they look for a run that break
 import re
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple
@@ -15,10 +15,12 @@ from malachi_model.checker.model.network import answer_invariants, listing_invar
 from malachi_model.checker.model.network.actions import Action, Ask, Deliver
 from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
 from malachi_model.checker.model.network.judge import Judge
+from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
 from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.model.network.wording import step_text
+from malachi_model.checker.prove.proof_run import crashed_result
 from malachi_model.checker.prove.target.constants import large_constants
 from malachi_model.checker.prove.target.lazy import FEW
 from malachi_model.checker.support.wording import cut_middle
@@ -32,6 +34,7 @@ LARGE_RUNS = "runs with large sizes"
 """The name under which a worker is asked for these runs, and under which they are reported."""
 _JUDGED: tuple[Callable[..., Any], ...] = (
     *COPY_INVARIANTS,
+    each_message_keeps_its_guarantee,
     listing_invariants.no_offset_or_id_is_used_twice,
     listing_invariants.a_seal_is_final_and_true,
     listing_invariants.no_record_expires_before_its_time,
@@ -176,33 +179,29 @@ def planned_runs() -> Iterator[tuple[Dimension, int]]:
 
 def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, Any]:
     """Play the runs up to the first breach. Return a result as JSON: refuted, or else unknown."""
-    started, laws = time.process_time(), []
+    started, result = time.process_time(), crashed_result(LARGE_RUNS, "no run breaks the theorem")
     for dimension, size in planned_runs():
         run = Run(roles, started + timeout)
         # A role that raises has crashed, which the theorem allows. The proof stays undecided.
         with suppress(Exception):
             dimension.play(run, size)
         if run.breach is not None:
-            laws.append(_refutation(run, run.breach, dimension.words.format(size)))
+            what = f"a run with {dimension.words.format(size)}"
+            steps = enumerate(run.latest, run.steps - len(run.latest) + 1)
+            result = refuted_by_a_run(LARGE_RUNS, what, run.breach, steps)
             break
-    return {
-        "step": LARGE_RUNS,
-        "shapes": 0,
-        "paths": 0,
-        "seconds": round(time.process_time() - started, 3),
-        "drawing": 0.0,
-        "unknown": None if laws else "no run breaks the theorem",
-        "laws": laws,
-    }
+    return {**result, "seconds": round(time.process_time() - started, 3)}
 
 
-def _refutation(run: Run, breach: Breach, sizes: str) -> dict[str, object]:
+def refuted_by_a_run(
+    name: str, what: str, breach: Breach, last_steps: Iterable[tuple[int, Played]]
+) -> dict[str, object]:
+    """Return, as JSON, the result that a run breaks one of the invariants `ON_RECORDS`."""
     stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[breach.invariant].__doc__ or "")
     assert stated is not None, "an invariant's docstring begins with its clauses"
     clause, sentence = stated.groups()
-    numbered = enumerate(run.latest, run.steps - len(run.latest) + 1)
-    steps = [f"{number:,}. {step_text(played)}" for number, played in numbered]
-    return {
+    steps = [f"{number:,}. {step_text(played)}" for number, played in last_steps]
+    law = {
         "law": breach.invariant,
         "clause": clause,
         "verdict": "refuted",
@@ -210,7 +209,7 @@ def _refutation(run: Run, breach: Breach, sizes: str) -> dict[str, object]:
         "seconds": 0.0,
         "unknown": None,
         "refuted": {
-            "label": f"a run with {sizes}: {sentence}",
+            "label": f"{what}: {sentence}",
             "before": [cut_middle(each, LONGEST_LINE) for each in steps],
             "changes": [],
             "after": [cut_middle(breach.harm, LONGEST_LINE)],
@@ -219,3 +218,4 @@ def _refutation(run: Run, breach: Breach, sizes: str) -> dict[str, object]:
             "values": {},
         },
     }
+    return {**crashed_result(name), "unknown": None, "laws": [law]}

@@ -7,12 +7,13 @@ a class or of the proof itself, touches all obligations.
 import ast
 import builtins
 import json
-from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from math import ceil, sqrt
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.prove.target.uniformity import bounded_uses
+from malachi_model.checker.prove.target.sampling import Sample
+from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.definitions import definitions, hash_of_tree, parse_stripped
 from malachi_model.checker.support.exits import CommandError
@@ -27,6 +28,12 @@ _FILES = (
     *(f"spec/{name}.py" for name in ("commands", "maps", "replies", "values", "vocabulary")),
 )
 """What the proof depends on, beside the rules and the solver."""
+SAMPLED_PATHS = 3000
+"""So many paths with wider bounds are drawn after an edit, in all."""
+MOST_TIMES = 3
+"""The sample of a small obligation has at most so many times the paths of its proof."""
+NEW_PATHS, FEW_PATHS = 300, 30
+"""What a new obligation is taken to have, and any at least."""
 
 
 def current_code() -> dict[str, tuple[str, ast.AST]]:
@@ -49,11 +56,10 @@ def current_code() -> dict[str, tuple[str, ast.AST]]:
 
 
 def _hashes_of_uses(code: Mapping[str, tuple[str, ast.AST]]) -> dict[str, str]:
-    """Return the hashes of the statements of each function that depend on the bounds."""
+    """Return the hashes of the parts of each function that depend on the bounds."""
     found = {
-        name: " ".join(hash_of_tree(use) for use, _, _ in bounded_uses(node))
+        name: " ".join(hash_of_tree(part) for part, _, _ in bounded_parts(node))
         for name, (_, node) in code.items()
-        if isinstance(node, ast.FunctionDef)
     }
     return {name: hashes for name, hashes in found.items() if hashes}
 
@@ -64,6 +70,7 @@ def record(results: Sequence[Mapping[str, Any]]) -> None:
     code = current_code()
     content = {
         "calls": {result["step"]: " ".join(result["called"]) for result in cheapest_first},
+        "paths": {result["step"]: result["paths"] for result in cheapest_first},
         "code": {name: its_hash for name, (its_hash, _) in code.items()},
         "uniform": _hashes_of_uses(code),
     }
@@ -81,10 +88,11 @@ class LastProof:
             content = json.loads(PATH.read_bytes())
             self.calls = {name: set(text.split()) for name, text in content["calls"].items()}
             """The functions that each obligation has called."""
+            self._paths = {name: max(1, int(count)) for name, count in content["paths"].items()}
             hashes = dict(content["code"])
             self._uniform = {name: text.split() for name, text in content["uniform"].items()}
         except (OSError, ValueError, LookupError, TypeError, AttributeError):
-            self.calls, hashes, self._uniform = {}, {}, {}
+            self.calls, self._paths, hashes, self._uniform = {}, {}, {}, {}
         self._code = code = current_code()
         self.edited = {name for name in code if code[name][0] != hashes.get(name)}
         self.edited |= hashes.keys() - code.keys()
@@ -93,24 +101,44 @@ class LastProof:
             for name in self.edited
         )
 
-    def touched(self, obligations: Collection[str]) -> list[str]:
-        """Return the obligations that the edit touches, those that run edited code first."""
+    def running(self, obligations: Collection[str]) -> list[str]:
+        """Return the obligations that are new or call an edited function, the cheapest first."""
         new = [name for name in obligations if name not in self.calls]
         known = [name for name in self.calls if name in obligations]
-        running = [name for name in known if self.calls[name] & self.edited]
-        return list(dict.fromkeys(new + running + (known if self._touches_all else [])))
+        return new + [name for name in known if self.calls[name] & self.edited]
+
+    def touched(self, obligations: Collection[str]) -> list[str]:
+        """Return the obligations that the edit touches, those that run edited code first."""
+        known = [name for name in self.calls if name in obligations]
+        return list(dict.fromkeys(self.running(obligations) + (known if self._touches_all else [])))
+
+    def samples(self, obligations: Collection[str]) -> list[str]:
+        """Name the samples with wider bounds for an edit of the rules, among some obligations."""
+        if not self.calls or all(name.startswith("checker/") for name in self.edited):
+            return []
+        steps = [name for name in obligations if " gets " in name]
+        paths = {
+            it: max(FEW_PATHS, self._paths.get(it, NEW_PATHS))
+            for it in self.running(steps) or self.touched(steps)
+        }
+        total = sum(map(sqrt, paths.values()))
+        return [
+            Sample(name, min(ceil(SAMPLED_PATHS * sqrt(count) / total), MOST_TIMES * count)).name
+            for name, count in paths.items()
+        ]
 
     def new_bounded_uses(self) -> Iterator[str]:
-        """Describe the first statement of each function that depends on the bounds, and is new."""
+        """Describe each edited function that depends on the bounds, or did before the edit."""
         for name, (_, node) in self._code.items():
-            if name not in self.edited or not isinstance(node, ast.FunctionDef):
+            if name not in self.edited:
                 continue
-            accepted = Counter(self._uniform.get(name, ()))
-            for use, line, reason in bounded_uses(node):
-                accepted[hash_of_tree(use)] -= 1
-                if accepted[hash_of_tree(use)] < 0:
-                    yield f"{name}, line {line}: {reason} is new or edited"
-                    break
+            accepted = self._uniform.get(name, ())
+            parts = {hash_of_tree(part): (line, why) for part, line, why in bounded_parts(node)}
+            if new := [use for its_hash, use in parts.items() if its_hash not in accepted]:
+                line, reason = new[0]
+                yield f"{name} is new or edited, and has {reason} in line {line}"
+            elif not parts.keys() >= {*accepted}:
+                yield f"{name} has lost a loop, or a use of a collection or a narrowed input"
 
     def called_outside(self, touched: Collection[str]) -> set[str]:
         """Return the functions that the other obligations have called."""

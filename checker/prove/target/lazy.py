@@ -96,6 +96,11 @@ def settled(value: Value) -> Value:
     return value.__class__(**changed_fields(None, value))
 
 
+def is_copy_of(before: object, after: object) -> bool:
+    """Whether two values are lazy, and differ only by their changes."""
+    return type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn
+
+
 def is_kept(before: object, after: object, field: str) -> bool:
     """Whether a field is the very same in two values. An unchanged lazy one stays unread."""
     if type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn:  # noqa: SIM102 - two questions
@@ -111,7 +116,7 @@ def either_answer(question: str) -> bool:
 
 def changed_fields(before: object, after: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
     """Return the fields in which `after` may differ from `before`, without reading the others."""
-    if type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn:
+    if is_copy_of(before, after):
         return dict(after.lazy_changes)
     return {each.name: getattr(after, each.name) for each in fields(after.__class__)}
 
@@ -120,15 +125,15 @@ class AnySet(AbstractSet[object]):
     """Any subset of some brokers. Each is put in or left out when a step asks for it."""
 
     def __init__(
-        self, name: str, brokers: tuple[object, ...], members: frozenset[object] = frozenset()
+        self, name: str, brokers: tuple[object, ...], others: tuple[AbstractSet[object], ...] = ()
     ) -> None:
-        self.name, self.brokers, self.members = name, brokers, members
+        self.name, self.brokers, self.others = name, brokers, others
 
     def __contains__(self, broker: object) -> bool:
+        if any(broker in other for other in self.others):
+            return True
         plain = next((each for each in self.brokers if each == broker), None)
-        return plain is not None and (
-            plain in self.members or either_answer(f"{self.name} has b{plain}")
-        )
+        return plain is not None and either_answer(f"{self.name} has b{plain}")
 
     def __iter__(self) -> Iterator[object]:
         return (broker for broker in self.brokers if broker in self)
@@ -137,7 +142,9 @@ class AnySet(AbstractSet[object]):
         return sum(1 for _ in self)
 
     def __or__(self, more: AbstractSet[object]) -> "AnySet":
-        return AnySet(self.name, self.brokers, self.members | frozenset(more))
+        return AnySet(self.name, self.brokers, (*self.others, more))
+
+    __ror__ = __or__
 
     @classmethod
     def _from_iterable(cls, brokers: Iterable[object]) -> frozenset[object]:  # type: ignore[override] # the result of other operators

@@ -25,6 +25,7 @@ from malachi_model.checker.prove.target.lazy import lazy_replace
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.names import OWNER, ROOT, SUCCESSOR
 from malachi_model.checker.prove.target.narrowing import Case, Varies
+from malachi_model.checker.prove.target.parts import any_finished_part
 from malachi_model.checker.prove.target.records import Piece
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import field_types
@@ -37,7 +38,7 @@ from malachi_model.checker.support.formulas import (
     equal,
     negation,
 )
-from malachi_model.reference.target.messages import Message, Response, Send, Status
+from malachi_model.reference.target.messages import Message, Parts, Response, Send, Status
 from malachi_model.reference.target.values import Disk, Log, Settings
 from malachi_model.reference.target.vnode import Vnode, first_state
 from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placement
@@ -98,7 +99,7 @@ BY_A_VNODE = ("a segment opens", "a segment is sealed", "a replica moves", "segm
 
 def keep_everything(name: str, scene: Scene) -> None:
     """Claim that a change keeps one thing true. Each execution path takes another."""
-    scene.case = Case("one segment", Varies(0), 1)
+    scene.case = Case("one segment", Varies.GAPS, 1, 1)
     it = _any_segment(scene, "changed")
     changed = CHANGES[name](scene, it)
     scene.assume(*(each.formula for each in changed.conditions))
@@ -146,7 +147,8 @@ def _keep_guarantee(scene: Scene, kind: type) -> None:
         first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
         _, record = scene.one_of(Piece(segment_id, first, 1))
         page = Page((cast("Any", lazy_replace(record, offset=last)),), Cursor(0, last))
-        result: Any = scene.pick("the result", Placement(ROOT, first, last), page)
+        parts = Parts((any_finished_part(scene, "part", arbitrary.request(scene)),))
+        result: Any = scene.pick("the result", Placement(ROOT, first, last), page, parts)
         message, scene.sources = Response(arbitrary.request(scene), result), lambda: (ROOT,)
     else:
         message = arbitrary.message(scene, kind)
@@ -185,7 +187,7 @@ def form_the_cluster(scene: Scene) -> None:
 def a_first_vnode_lists_nothing(settings: Settings, name: str, vnode: Vnode) -> Formula:
     """[TGT-20] At first no vnode has a topic, and only those of the first ring own names."""
     ring = settings.first_ring if name in settings.first_ring else frozenset()
-    is_empty = not vnode.entries and not vnode.handovers
+    is_empty = not vnode.entries and not vnode.handovers and not vnode.proposals
     return is_empty and vnode.settings is settings and (vnode.name, vnode.ring) == (name, ring)
 
 

@@ -5,9 +5,10 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.guarantees import was_listed, was_log
+from malachi_model.checker.prove.integers import is_symbolic
 from malachi_model.checker.prove.target.lazy import is_lazy
 from malachi_model.checker.prove.target.names import BITS, NAME, POLICY, UNDEFINED_POLICY
-from malachi_model.checker.prove.target.narrowing import Varies, most_segments
+from malachi_model.checker.prove.target.narrowing import WITH_MEMBERS, Varies, most_segments
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import build, makes
 from malachi_model.reference.controlplane import Metadata
@@ -57,7 +58,15 @@ def disk_on(scene: Scene, name: str, broker: Broker) -> Disk:
 
 def first_disks(scene: Scene, name: str = SUBJECT) -> tuple[Disk, ...]:
     """Return the replicas of a head. Brokers are numbered so that these are 1, 2 and so on."""
-    return tuple(disk_on(scene, name, broker) for broker in scene.brokers[:-1])
+    return _replicas(scene, name, "the brokers of a head")
+
+
+def _replicas(scene: Scene, name: str, choice: str) -> tuple[Disk, ...]:
+    usual, without_first = scene.brokers[:-1], scene.brokers[1:]
+    brokers = scene.widen(choice, usual, (*usual[1:], usual[0]), without_first[::-1])
+    if scene.case is WITH_MEMBERS and scene.may("the newcomer is listed"):
+        brokers = (*usual[:-1], scene.newcomer)
+    return tuple(disk_on(scene, name, broker) for broker in brokers)
 
 
 def start_of(scene: Scene, name: str = SUBJECT) -> int:
@@ -70,7 +79,9 @@ def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_seale
     if is_sealed:
         seal = build(scene, Seal, f"{name}.seal", end=start + scene.integer(f"{name} length", 0))
         moves = scene.integer(f"{name}.moves", 0)
-    replicas = first_disks(scene, f"{name} listed" if is_sealed else name)
+        replicas = _replicas(scene, f"{name} listed", f"the brokers of {name}")
+    else:
+        replicas = first_disks(scene, name)
     found = build(
         scene, Segment, name, id=its_id, start=start, replicas=replicas, seal=seal, moves=moves
     )
@@ -78,7 +89,8 @@ def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_seale
     if is_lazy(found) or is_lazy(seal):  # then the formula may depend on further choices
         scene.assume(invariant())
     else:
-        scene.assume(scene.remembered((name, is_sealed, *scene.terms_of(its_id, start)), invariant))
+        key = (name, is_sealed, *scene.terms_of(its_id, start, *replicas))
+        scene.assume(scene.remembered(key, invariant))
     return scene.give(found)
 
 
@@ -97,22 +109,38 @@ def segment(scene: Scene, name: str = SUBJECT) -> Segment:
 # Logs.
 
 
-def past_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
-    """Return any listing that a range once had, with up to so many segments."""
+def past_log(scene: Scene, name: str, range_id: RangeId, most: int, omitted: int = 0) -> Log:
+    """Return any listing that a range once had. It shows up to `most` segments, and omits some."""
     count = scene.pick(f"the segments of {name}", *range(most + 1))
     has_head = count > 0 and scene.may(f"{name} has a head")
-    first_seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
+    seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
     segments, edge = [], start
-    for place in range(count):
-        its_id = SegmentId(range_id, Sequence(first_seq + place))
+    for place, gap in enumerate(_gaps(scene, name, count, omitted)):
+        if is_symbolic(gap):
+            edge += scene.integer(f"{name}.{place} offsets left out", 0)
+        its_id = SegmentId(range_id, Sequence(seq + gap))
         scene.consider(its_id)
         is_sealed = place < count - 1 or not has_head
         listed = _segment_at(scene, f"{name}.{place}", its_id, edge, is_sealed)
         segments.append(listed)
-        edge = edge if listed.seal is None else listed.seal.end
-    log = build(scene, Log, name, start=start, segments=tuple(segments), next_seq=first_seq + count)
+        seq, edge = its_id.seq + 1, edge if listed.seal is None else listed.seal.end
+    log = build(
+        scene, Log, name, start=start, segments=tuple(segments), next_seq=seq, omitted=omitted
+    )
     scene.assume(was_log(scene.before, range_id, log))
     return log
+
+
+def _gaps(scene: Scene, name: str, count: int, omitted: int) -> list[int]:
+    """Return how many segments are left out before each one that is shown."""
+    if not is_symbolic(omitted):
+        return [0] * count
+    if count == 0:
+        scene.draw.assume(lambda: omitted == 0)
+        return []
+    gaps = [scene.integer(f"{name}.{place} gap", 0) for place in range(count - 1)]
+    scene.draw.assume(lambda: sum(gaps) <= omitted)
+    return [*gaps, omitted - sum(gaps)]
 
 
 # Topics.
@@ -145,6 +173,12 @@ SHAPES: Mapping[str, Shape] = {
     "split": Shape(0, _SPLIT),
     "merged": Shape(0, (*_SPLIT, Block(0, SIZE, (0, 1, 2)))),
 }
+_TWICE = (*_SPLIT, Block(0, 1, (0, 1)), Block(1, 2, (0, 1)))
+WIDER_SHAPES: Mapping[str, Shape] = {
+    "split twice": Shape(0, _TWICE),
+    "split into quarters": Shape(0, (*_TWICE, Block(2, 3, (0, 2)), Block(3, 4, (0, 2)))),
+    "split, deleted, created again and split": Shape(3, _SPLIT),
+}
 
 
 @makes(Topic)
@@ -152,12 +186,21 @@ def topic(
     scene: Scene,
     name: str,
     called: TopicName = NAME,
-    any_log: Callable[[Scene, str, RangeId, int], Log] = past_log,
+    whole_log: Callable[[Scene, str, RangeId, int], Log] | None = None,
 ) -> Topic:
-    """Return any topic. Its shape, and each of its logs, is chosen when a step reads it."""
+    """Return any topic. Its shape, and each of its logs, is chosen when a step reads it.
+
+    It may be a brief view, unless `whole_log` makes its logs.
+    """
     chosen: dict[int, Log] = {}
 
+    def omitted(range_id: RangeId) -> int:
+        is_brief = whole_log is None and Varies.GAPS in scene.case.varies
+        return scene.integer(f"{name} r{range_id.seq}.omitted", 0) if is_brief else 0
+
     def shape() -> Shape:
+        if scene.case.is_wide:
+            return scene.pick(f"{name} is", *SHAPES.values(), *WIDER_SHAPES.values())
         shapes = [each for each in SHAPES if each != "merged" or Varies.MERGES in scene.case.varies]
         return SHAPES[scene.vary(Varies.RANGES, f"{name} is", *shapes)]
 
@@ -165,12 +208,16 @@ def topic(
         if range_id.seq not in chosen:
             listed = sum(len(log.segments) for log in chosen.values())
             most = most_segments(scene.case, scene.bounds) - listed
+            any_log = whole_log or partial(past_log, omitted=omitted(range_id))
             chosen[range_id.seq] = any_log(scene, f"{name} r{range_id.seq}", range_id, most)
         return getattr(chosen[range_id.seq], field)
 
     def lazy_log(range_id: RangeId) -> Log:
         makers = {each: partial(read, range_id, each) for each in ("start", "segments", "next_seq")}
-        return scene.give(build(scene, Log, f"{name} r{range_id.seq}", **makers), range_id)
+        log = build(
+            scene, Log, f"{name} r{range_id.seq}", omitted=partial(omitted, range_id), **makers
+        )
+        return scene.give(log, range_id)
 
     def logs() -> Map[RangeId, Log]:
         count = shape().deleted + len(shape().blocks)
@@ -206,6 +253,8 @@ def _metadata(scene: Scene, name: str, called: TopicName, shape: Shape) -> Metad
         )
         for place, block in enumerate(shape.blocks)
     }
+    for seq, block in enumerate(shape.blocks, shape.deleted):
+        scene.owned.setdefault((called, seq), range(block.key_start, block.key_end))
     ranges = Map(blocks.items())
     listed = build(
         scene,

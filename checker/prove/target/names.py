@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 from functools import total_ordering
+from itertools import permutations
 from typing import Any, NoReturn, cast
 
 from malachi_model.checker.prove.integers import NotSymbolicError
@@ -75,9 +76,19 @@ NAME, OTHER = cast("tuple[TopicName, TopicName]", (Name("t"), Name("u")))
 """The topic that an event is about, and another one."""
 ROOT = RangeId(NAME, Sequence(0))
 POLICY, UNDEFINED_POLICY = PolicyName(Name("p")), PolicyName(Name("q"))
-OWNER, SUCCESSOR, UNDEFINED_VNODE = VnodeId("v1"), VnodeId("v2"), VnodeId("v3")
+FRONTEND, COORDINATOR = "f1", "c1"
+OWNER, SUCCESSOR, THIRD, UNDEFINED_VNODE = map(VnodeId, ("v1", "v2", "v3", "v4"))
+HASHES = {NAME: 4_098_008_088, OTHER: 1_541_180_500}
+"""Where the topics are on the ring."""
 TOKENS = {OWNER: 1 << 31, SUCCESSOR: (1 << 32) - 1}
 """With these, the successor takes `NAME` over, and leaves `OTHER` where it is."""
+WIDER_TOKENS = [
+    dict(zip((OWNER, SUCCESSOR, THIRD), places, strict=True))
+    for places in permutations((0, HASHES[OTHER], *TOKENS.values()), 3)
+]
+"""Among these are arcs that wrap, that end at a topic, and that have both topics or none."""
 BITS = 2
 KEYS = (None, b"0")
 """A key in each half of a topic's keyspace."""
+POSITIONS = {None: 0, b"0": 2, b"1": 1, b"3": 3}
+"""A key for each position of the keyspace."""

@@ -16,12 +16,14 @@ from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Delivery, Message_co, Start
 from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.health import Survey
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.messages import CopyReport, Entry, Handover, Inventory, Status
 from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
 from malachi_model.reference.target.values import (
     Disk,
     Log,
+    Membership,
     Policy,
     RequestId,
     Ring,
@@ -31,10 +33,11 @@ from malachi_model.reference.target.values import (
     Span,
     Topic,
 )
-from malachi_model.reference.target.vnode import Vnode
+from malachi_model.reference.target.vnode import Proposal, Vnode
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import CreateTopic, Positions
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import (
     Broker,
     ConsumeCursor,
@@ -59,18 +62,17 @@ class Bounds(NamedTuple):
     """The most segments of a topic that a step sees."""
 
 
-MOST_ELEMENTS = 2
 MOST_SOURCES = 4
 QUORUM_SIZES = (1, 2, 3, 4, 5)
 """The numbers of replicas for which the functions that count a majority are proved."""
 
 TYPES = (
-    f"A tuple or a set has up to {MOST_ELEMENTS} elements, and a map up to one entry.",
+    "A tuple or a set has up to 2 elements unless a case says 1, and a map up to one entry.",
     "An event is about the topic t. Stores, vnodes and coordinators also know a topic u.",
     "There are the vnodes v1 and v2, one group, the policy p, and an undefined vnode and policy.",
     f"No range has a negative number. A cursor's source is from -1 to {MOST_SOURCES}.",
     "A key is None, which falls into the lower half of the keyspace, or one of the upper half.",
-    "Only at a Stored may two jobs have one client. At a Fenced, the second closes another head.",
+    "Only at a Stored may two jobs have one client. No job has the id of a new part.",
     "Brokers are ranked upward or downward.",
 )
 """What narrows each value of a type, wherever it occurs."""
@@ -79,7 +81,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
     "Only the invariant, or the guarantee of the message, narrows these": {
         Segment: {"id": SegmentId, "start": int, "seal": Seal | None, "moves": int},
         Seal: {"end": int},
-        Log: {"start": int, "next_seq": int},
+        Log: {"start": int, "next_seq": int, "omitted": int},
         Span: {"start": int, "records": tuple[Record, ...], "requests": tuple[RequestId, ...]},
         Closing: {"segment": Segment, "ends": Map[Disk, int]},
         Metadata: {
@@ -88,7 +90,10 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
             "migrating": frozenset[TopicName],
         },
         Copy: {"span": Span, "size": int, "status": Status, "move": int},
-        Lead: {"held": Map[Disk, int]},
+        Lead: {"held": Map[Disk, int], "segment": Segment | None},
+        Proposal: {"head": Segment},
+        Settings: {"grace": int, "healing_window": int, "healing_patience": int},
+        messages.Commit: {"cursor": vocabulary.Cursor},
         Waiter: {"answer": messages.Stored | messages.Absent},
         Job: {"operation": messages.Operation, "segment": Segment | None, "page": Page | None},
         Page: {"records": tuple[Record, ...], "cursor": ConsumeCursor},
@@ -109,7 +114,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         Delivery: {"message": Message_co, "sender": str},
     },
     "The id of a formatted disk is not negative": {Start: {"fresh_id": int}, Store: {"disk": Disk}},
-    "Each segment that a step sees lists the brokers b1, b2 and so on, in this order": {
+    "A segment lists b1, b2 and so on, in this order. In one case the last may be a newcomer": {
         Segment: {"replicas": tuple[Disk, ...]},
     },
     "There is one spare broker. It shares a zone with b1, and b1 shares a rack with b2": {
@@ -146,7 +151,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         },
         CreateTopic: {"bits": int},
     },
-    "The records of a batch share a key, and a role cannot look into their values": {
+    "A batch has one key, or at a frontend up to three records. No role looks into their values": {
         messages.Request: {"operation": messages.Operation},
         messages.Produce: {"records": tuple[Record, ...]},
         Record: {"key": bytes | None, "value": bytes},
@@ -158,6 +163,26 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
     "A store has five more copies: two that it leads, and three with one status": {
         Store: {"copies": Map[SegmentId, Copy], "leads": Map[SegmentId, Lead]},
     },
+    "A store has no watermark, or one for the event's range and one below another range's copies": {
+        Store: {"expired": Map[RangeId, int]},
+    },
+    "Records are on their way only to followers. All of these were reminded, or none": {
+        Lead: {"sent": Map[Disk, int], "reminded": frozenset[Disk]},
+    },
+    "One more broker may have joined. b1 may be retired, and after the join the spare with it": {
+        Membership: {"added": Map[Disk, vocabulary.Attributes], "retired": frozenset[Broker]},
+    },
+    "A vnode has up to one proposal, and avoids at most b1": {
+        Vnode: {"proposals": Map[RangeId, Proposal], "avoided": frozenset[Broker]},
+    },
+    "A batch has up to one finished part, which is placed or unavailable": {
+        Frontend: {"parts": Map[RequestId, tuple[messages.Part, ...]]},
+        messages.Part: {"places": tuple[int, ...], "result": vocabulary.Placement | Refusal},
+    },
+    "A check of health has heard v1 or no vnode, and b1, all brokers or none. Only b1 has copies": {
+        Survey: {"audits": Map[VnodeId, messages.Audited], "inventories": Map[Broker, Inventory]},
+        messages.Audited: {"disks": Map[Broker, Disk], "segments": tuple[Segment, ...]},
+    },
     "A primary holds back up to one earlier answer, or two Stored at a Holds": {
         Lead: {"waiters": tuple[Waiter, ...]}
     },
@@ -165,7 +190,8 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         Frontend: {"jobs": Map[RequestId, Job]},
         Page: {"skips": tuple[vocabulary.Skip, ...]},
     },
-    "A vnode remembers up to one result for a topic: Ok, or one refusal": {
+    "A vnode remembers up to one result for a topic, and one for brokers: Ok, or one refusal": {
+        Vnode: {"decided": Map[str, tuple[int, messages.Result]]},
         Entry: {"decided": Map[str, tuple[int, messages.Result]]},
     },
     "A coordinator closes one head, and an inventory has up to one copy in most cases": {
@@ -182,7 +208,8 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         Policy: {"min_domains": int | None},
         RetentionPolicy: {"max_age_ms": int | None, "max_bytes": int | None},
         Coordinator: {"views": Map[TopicName, Topic]},
-        Job: {"given_up": SegmentId | None, "closing": Closing | None},
+        Job: {"closing": Closing | None, "batch": RequestId | None, "places": tuple[int, ...]},
+        Proposal: {"present": frozenset[Disk], "waiting": frozenset[tuple[str, RequestId]]},
         CopyReport: {"status": Status, "end": int},
     },
 }
@@ -207,13 +234,49 @@ class Varies(Flag):
     SUSPECTS = auto()
     RANKINGS = auto()
     RINGS = auto()
-    """Otherwise a node has heard of no further vnode, and v2 does not own t."""
+    """Otherwise v1 is alone, and the sender is neither a store nor a vnode."""
+    GAPS = auto()
+    """Otherwise a view leaves no segment out."""
+    KEYS = auto()
+    """Otherwise the records of a batch share a key."""
+    PARTS = auto()
+    """Otherwise no job is a part of a batch."""
+    SHARED_CLOSINGS = auto()
+    """Otherwise two jobs close heads of different ranges."""
+    SURVEYS = auto()
+    MEMBERS = auto()
+    """Otherwise no broker has joined or retired."""
+    PROPOSALS = auto()
+    """Otherwise a vnode has none. At a Present it has one, for one request, that lacks only b1."""
+    ABSENCES = auto()
+    NEW_DISKS = auto()
+    """Otherwise a vnode is told of none, and each disk that a coordinator hears of is new."""
+    TRANSFERS = auto()
+    COPIES = auto()
+    """Otherwise a store leads the event's segment."""
+    WAITERS = auto()
+    """Otherwise a primary holds back no answer, or at a Holds one Stored."""
+    FLIGHTS = auto()
 
+
+FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
+    Varies.JOBS: {Job: {"given_up": None, "closing": None}},
+    Varies.DECISIONS: {Entry: {"decided": Map()}, Vnode: {"decided": Map()}},
+    Varies.PARTS: {Frontend: {"parts": Map()}},
+    Varies.SURVEYS: {Job: {"survey": None}},
+    Varies.PROPOSALS: {Vnode: {"avoided": frozenset()}},
+    Varies.ABSENCES: {Vnode: {"absences": Map()}, Coordinator: {"spared": Map()}},
+    Varies.NEW_DISKS: {messages.ListTopics: {"new_disks": frozenset()}},
+    Varies.TRANSFERS: {Coordinator: {"transfers": Map()}},
+    Varies.FLIGHTS: {Lead: {"sent": Map(), "reminded": frozenset()}},
+}
+"""The fields that are empty in each case that does not vary an aspect."""
 
 ALL = ~Varies(0)
 SHAPES = Varies.RANGES | Varies.MERGES
 RETENTION = Varies.AGE_LIMITS | Varies.BYTE_LIMITS
 PLACEMENT = Varies.RACKS | Varies.SUSPECTS | Varies.RANKINGS
+BATCHES = Varies.KEYS | Varies.PARTS
 
 
 class Case(NamedTuple):
@@ -221,54 +284,130 @@ class Case(NamedTuple):
 
     name: str
     varies: Varies
-    segments: int | None
+    segments: int | None = None
     """The most segments of a topic; None for as many as the bounds allow."""
+    elements: int = 2
+    """The most elements of a tuple or a set."""
+    operation: type | None = None
+    """The one kind of operation that jobs have, if there is only one."""
+    is_wide: bool = False
 
 
-ANY = Case("any", ALL, None)
-NO_VIEW = Case("one inventory and no view", ALL & ~SHAPES, 0)
+ANY = Case("any", ALL)
+WIDE = Case("wider bounds", ALL, elements=3, is_wide=True)
+"""What `sampling` draws from after an edit. It is too large to be proved."""
+WIDER = (
+    "all cases at once, with one more segment, element, entry, job, waiter, closing and proposal",
+    "a third vnode, other tokens, replicas in other orders, and ranges that are split twice",
+    "any inventories of all brokers, and two records wherever a loop goes through records",
+)
+
+NO_VIEW = Case("one inventory and no view", ALL & ~SHAPES & ~Varies.TRANSFERS, 0)
 ANY_COPY = Case("any copy at b1 or the spare", SHAPES, 1)
 TWO_COPIES = Case("two copies at b1", Varies.RANGES, 0)
 ONE_INVENTORY = Case("one inventory, about the listed segment", Varies.SUSPECTS, 1)
 WITH_RACKS = Case("the same with racks", Varies.RACKS, 1)
+WITH_MEMBERS = Case("the same from b1 or the spare, with other members", Varies.MEMBERS, 1)
 TWO_INVENTORIES = Case("two inventories, about a sealed segment", Varies(0), 1)
 ALL_INVENTORIES = Case("all listed disks report one status and end", RETENTION, 1)
+LEFTOVER = Case("the same, and the spare reports too", Varies(0), 1)
 TWO_TOPICS = Case("two topics", Varies.POLICIES | Varies.BYTE_LIMITS, 1)
 
-_ONE_RANGE, _ONE_RING = ALL & ~SHAPES & ~Varies.RINGS, ALL & ~Varies.RINGS
+_COMMON = Varies.JOBS | Varies.DECISIONS | Varies.POLICIES | RETENTION | PLACEMENT
+_ONE_RANGE, _ONE_RING = _COMMON | Varies.GAPS, _COMMON | SHAPES
 _SIMPLE_JOB = Case("a simple job", _ONE_RING & ~Varies.JOBS & ~Varies.MERGES, 1)
-_OF_A_FRONTEND = (Case("one range", _ONE_RANGE, 2), _SIMPLE_JOB, Case("any ranges", _ONE_RING, 0))
-_OF_A_VNODE = (Case("one range", _ONE_RANGE, None), Case("any ranges", _ONE_RING, 1))
+_OF_A_FRONTEND = (
+    *(Case("one range", _ONE_RANGE, 2), _SIMPLE_JOB, Case("any ranges", _ONE_RING, 0)),
+    Case("a batch that is divided", Varies.RANGES | BATCHES, 1, operation=messages.Produce),
+    Case("a part", Varies.JOBS | Varies.PARTS, 1, 1, messages.Produce),
+)
+_SURVEY = Case("a survey", Varies.SURVEYS | Varies.MEMBERS, 0, 1, messages.CheckHealth)
+SURVEY_OF_B1 = _SURVEY._replace(name="a survey that has heard only b1", segments=1)
+_OF_A_JOB = (
+    Case("a whole request", ALL & ~BATCHES & ~Varies.SURVEYS),
+    Case("a part", Varies.JOBS | BATCHES, 0, 1, messages.Produce),
+    _SURVEY,
+)
+_OF_A_REPORT = (Case("any job", _COMMON | Varies.RINGS | Varies.PARTS, 0, 1), _SURVEY)
+_ANY_RING = Case("any ring", Varies.RINGS, 1, 1)
+_OF_A_VNODE = (Case("one range", _ONE_RANGE), Case("any ranges", _ONE_RING, 1), _ANY_RING)
+_OF_A_PRIMARY = (
+    Case("no records under way", ALL & ~Varies.FLIGHTS),
+    Case("records under way", Varies.FLIGHTS),
+)
+_OF_AN_OPENING = (
+    Case("one range", Varies.POLICIES | RETENTION),
+    Case("any ranges", SHAPES | RETENTION, 1),
+    Case("members", Varies.MEMBERS, 0),
+    _ANY_RING,
+    Case("any proposal", Varies.PROPOSALS, 0, 1),
+    Case("suspects", Varies.SUSPECTS, 0),
+)
+_FEW_ELEMENTS = (Case("any", ALL, elements=1),)
 
 CASES: Mapping[str, tuple[Case, ...]] = {
     "a coordinator gets Tick": (
         NO_VIEW,
         Case("any ranges", SHAPES | Varies.POLICIES | RETENTION, 1),
-        Case("one range", Varies.POLICIES | RETENTION, None),
+        Case("one range", Varies.POLICIES | RETENTION),
         Case("two segments in any ranges", Varies.RANGES | Varies.BYTE_LIMITS, 2),
-        Case("no inventory", Varies.SUSPECTS | RETENTION, 1),
+        Case("no inventory", Varies.SUSPECTS | Varies.ABSENCES | RETENTION, 1),
         *(TWO_TOPICS, TWO_TOPICS._replace(varies=Varies.POLICIES | Varies.AGE_LIMITS), TWO_COPIES),
-        *(ALL_INVENTORIES, ANY_COPY, TWO_INVENTORIES, ONE_INVENTORY, WITH_RACKS),
+        *(ALL_INVENTORIES, LEFTOVER, ANY_COPY, TWO_INVENTORIES),
+        *(ONE_INVENTORY, WITH_RACKS, WITH_MEMBERS),
     ),
     "a coordinator gets Fenced": (Case("any ranges", _ONE_RING, 1),),
-    "a frontend gets Fenced": (Case("any ranges", _ONE_RING, 1),),
+    "a store gets Append": _OF_A_PRIMARY,
+    "a store gets Holds": _OF_A_PRIMARY,
+    "a store gets Tick": _OF_A_PRIMARY,
+    "a store gets Remove": (Case("any copy", Varies.COPIES), Case("waiters", Varies.WAITERS)),
+    "a frontend gets Fenced": (
+        Case("any ranges", _ONE_RING, 1),
+        Case("two closings with up to one answer", Varies.JOBS | Varies.SHARED_CLOSINGS, 1, 1),
+    ),
     "a frontend gets Request": _OF_A_FRONTEND,
     "a frontend gets View": _OF_A_FRONTEND,
     "a frontend gets Served": (Case("one range", _ONE_RANGE, 1), _SIMPLE_JOB),
-    "a vnode gets OpenSegment": (
-        Case("one range", Varies.POLICIES | RETENTION, None),
-        Case("any ranges", SHAPES | Varies.POLICIES | RETENTION, 1),
-        Case("suspects", Varies.SUSPECTS, 1),
-        Case("placement", PLACEMENT | RETENTION, 0),
+    "a frontend gets Decided": _OF_A_JOB,
+    "a frontend gets Moved": _OF_A_JOB,
+    "a frontend gets Closed": _OF_A_JOB,
+    "a frontend gets Tick": (
+        *_OF_A_JOB,
+        SURVEY_OF_B1,
+        _SURVEY._replace(varies=Varies.SURVEYS, segments=1),
     ),
+    "a frontend gets Audited": _OF_A_REPORT,
+    "a frontend gets Inventory": _OF_A_REPORT,
+    "a vnode gets Fetch": _OF_A_VNODE,
+    "a vnode gets OpenSegment": (*_OF_AN_OPENING, Case("placement", PLACEMENT, 0)),
+    "a vnode gets Present": (*_OF_AN_OPENING, Case("racks", Varies.RACKS | Varies.RANKINGS, 0)),
     "a vnode gets RecordSeal": _OF_A_VNODE,
     "a vnode gets Operate": (
         Case("earlier results", _ONE_RING & ~Varies.MERGES & ~Varies.POLICIES, 0),
-        Case("one range", _ONE_RANGE & ~Varies.DECISIONS, None),
+        Case("one range", _ONE_RANGE & ~Varies.DECISIONS),
         Case("any ranges", _ONE_RING & ~Varies.DECISIONS, 1),
+        _ANY_RING,
     ),
-    "a vnode gets MoveReplica": _OF_A_VNODE,
+    "a vnode gets Forward": (
+        Case("any ranges", _ONE_RING | Varies.RINGS),
+        Case("members", Varies.MEMBERS | Varies.PROPOSALS, 0, 1),
+    ),
+    "a vnode gets MoveReplica": (*_OF_A_VNODE, Case("members", Varies.MEMBERS, 0)),
     "a vnode gets Expire": _OF_A_VNODE,
+    "a vnode gets ListTopics": (
+        Case("any ranges", SHAPES),
+        Case("members", Varies.MEMBERS | Varies.RINGS),
+        Case("absences", Varies.SUSPECTS | Varies.ABSENCES),
+        Case("new disks", Varies.NEW_DISKS, elements=1),
+    ),
+    "a vnode gets Audit": (
+        Case("one range", _ONE_RANGE, 2),
+        Case("any ranges", SHAPES, 0),
+        _ANY_RING,
+    ),
+    "a vnode gets Formatted": _FEW_ELEMENTS,
+    "a vnode gets Members": _FEW_ELEMENTS,
+    "a vnode gets Tick": _FEW_ELEMENTS,
 }
 """The obligations that are proved case by case. Each other one has the case `ANY`."""
 
@@ -276,17 +415,26 @@ SAMPLED = {
     *("max_age_ms", "max_bytes", "retention", "policy", "policies", "default_policy", "policy_of"),
     *("spread_by", "min_domains", "attributes", "suspects", "ranking", "inventories"),
     *("tokens", "position_of", "key_start", "key_end", "keyspace_size", "bits"),
-    *("given_up", "decided", "value", "encoded_size"),
+    *("given_up", "decided", "value", "encoded_size", "retention_of", "membership"),
+    *("survey", "batch", "omitted", "sent", "spared", "absences", "transfers", "proposals"),
 }
 """The names of what has only sample values, or varies only in some cases: see `uniformity`."""
 
 UNTAKEN: Mapping[str, str] = {
-    "target.values.Log.edge: `segment.seal is not None` is false": (
-        "Only a range without a head is asked for its edge."
-    ),
     "target.values.Settings.policy_of: `listed is None` is true": (
         "Nobody asks for the policy of a deleted topic."
     ),
+    "target.values.Settings.retention_of: `listed is not None` is false": (
+        "Nobody asks for the retention of a deleted topic."
+    ),
+    "target.vnode._new_head: `range_id is None` is true": (
+        "An opening is refused if no range owns the key."
+    ),
+    "target.coordinator._whole_copies:"
+    " `(report := _report(coordinator, disk, segment)) is not None` is false": (
+        "It asks only about disks that have reported."
+    ),
+    "target.messages.Health.is_healed": "It is for clients. No role calls it.",
     "target.values.Settings.__post_init__": "It only refuses settings. Its hash is checked.",
 }
 """The branches, or whole functions, that no path takes, each with the reason why none needs to."""
@@ -298,19 +446,32 @@ def narrowings(bounds: Bounds) -> Iterator[str]:
     for reason, kinds in FIELDS.items():
         names = (f"{kind.__name__}.{name}" for kind in kinds for name in kinds[kind])
         yield f"{reason}: {', '.join(names)}."
+    for aspect, fixed in FIXED.items():
+        names = (f"{kind.__name__}.{name}" for kind in fixed for name in fixed[kind])
+        yield f"Unless a case varies {_words(aspect)}, these are empty: {', '.join(names)}."
     for obligation, cases in CASES.items():
         yield f"Where {obligation}: {'; '.join(_case_text(case, bounds) for case in cases)}."
 
 
 def most_segments(case: Case, bounds: Bounds) -> int:
     """Return how many segments a topic may list."""
+    if case.is_wide:
+        return bounds.segments + 1
     return bounds.segments if case.segments is None else min(case.segments, bounds.segments)
 
 
-def _case_text(case: Case, bounds: Bounds) -> str:
-    def words(some: Varies) -> str:
-        return ", ".join(str(each.name).lower().replace("_", " ") for each in some)
+def most_entries(case: Case) -> int:
+    """Return how many entries a map may have."""
+    return 2 if case.is_wide else 1
 
-    fixed, varied = ~case.varies, words(case.varies) or "nothing"
-    said = f"all but {words(fixed)}" if len(fixed) < len(case.varies) else varied
-    return f"{case.name} (up to {counted(most_segments(case, bounds), 'segment')}; varied: {said})"
+
+def _words(some: Varies) -> str:
+    return ", ".join(str(each.name).lower().replace("_", " ") for each in some) or "nothing"
+
+
+def _case_text(case: Case, bounds: Bounds) -> str:
+    fixed = ~case.varies
+    said = f"all but {_words(fixed)}" if len(fixed) < len(case.varies) else _words(case.varies)
+    sizes = counted(most_segments(case, bounds), "segment"), counted(case.elements, "element")
+    only = "" if case.operation is None else f"only {case.operation.__name__}; "
+    return f"{case.name} ({only}up to {' and '.join(sizes)}; varied: {said if fixed else 'all'})"

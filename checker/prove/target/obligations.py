@@ -13,6 +13,7 @@ from malachi_model.checker.prove.target import (
 )
 from malachi_model.checker.prove.target.lemmas import LEMMAS
 from malachi_model.checker.prove.target.narrowing import ANY, CASES
+from malachi_model.checker.prove.target.paced import pace_healing
 from malachi_model.checker.prove.target.quorums import QUORUM_LEMMAS
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import alternatives
@@ -40,7 +41,7 @@ def kinds_of_event(role: ModuleType) -> Iterator[type]:
 
 def obligations() -> dict[str, Obligation]:
     """Return all obligations by name."""
-    found: dict[str, Obligation] = dict(QUORUM_LEMMAS)
+    found: dict[str, Obligation] = {**QUORUM_LEMMAS, "healing is paced": pace_healing}
     for role, take_step in ROLES.items():
         for kind in kinds_of_event(role):
             name = f"a {role.__name__.rpartition('.')[2]} gets {kind.__name__}"
@@ -51,5 +52,6 @@ def obligations() -> dict[str, Obligation]:
 def _take_step_in_any_case(
     name: str, take_step: Callable[..., None], kind: type, scene: Scene
 ) -> None:
-    scene.case = scene.pick("the case", *CASES.get(name, (ANY,)))
+    if not scene.case.is_wide:
+        scene.case = scene.pick("the case", *CASES.get(name, (ANY,)))
     take_step(scene, kind)

@@ -19,9 +19,10 @@ from malachi_model.checker.prove.target.conditions import Condition
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.crashes import Returns
 from malachi_model.checker.prove.target.display import counterexample_json
-from malachi_model.checker.prove.target.narrowing import Bounds
+from malachi_model.checker.prove.target.narrowing import WIDE, Bounds
 from malachi_model.checker.prove.target.obligations import Obligation, obligations
 from malachi_model.checker.prove.target.records import Piece, Requests
+from malachi_model.checker.prove.target.sampling import Sampler
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.substitutes import substituted
 from malachi_model.checker.prove.target.typed import UncoveredError
@@ -34,6 +35,8 @@ from malachi_model.reference.target.values import RequestId
 Plain = dict[str, object]
 SAMPLES = (0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 99, 100, 999_999, 1_000_000, 1 << 32, (1 << 53) + 1)
 """The values that are tried where a role needs an index, a float, or a number's digits or hash."""
+Z3_OPTIONS = (("arith.solver", 2), ("relevancy", 0))
+"""Z3's simplex, without its filter of relevant terms, decides these small queries sooner."""
 _OF_ROLES = ("malachi_model.reference.", "malachi_model.spec.")
 
 
@@ -57,6 +60,8 @@ class _Explorer(Explorer):
         """Run an obligation once, on the current path."""
         self.taken.clear()
         self.scene = Scene(self, bounds, roles)
+        if self.guide is not None:
+            self.scene.case = WIDE
         try:
             obligation(self.scene)
         except (ExcludedError, UndecidedError) as error:
@@ -157,6 +162,16 @@ class _Results:
             shown = counterexample_json(self.name, scene, broken.condition, value_of, solve)
             self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
 
+    def add_sample(self, path: CodePath[Outcome], taken: set[str], sampler: Sampler) -> None:
+        """Check the claims of a drawn path. Its branches guide the sampler, and prove nothing."""
+
+        def may_be_possible() -> bool:
+            return self.solver.counterexample(_facts(path), [False]) is not None
+
+        self.add(path, set())
+        claimed = sorted({each.condition.name for each in path.outcome.scene.claims})
+        sampler.note(taken, claimed, may_be_possible)
+
     def _add_crash(self, path: CodePath[Outcome], error: Exception) -> None:
         for name in self.returns.ended_by(error)[-1:]:
             is_new = name not in self.returns.returned and name not in self.crashes
@@ -200,14 +215,16 @@ def prove_obligation(
     timeout: float = 300.0,
     hear: Hearer | None = None,
     roles: Roles = Roles(),
+    sampler: Sampler | None = None,
 ) -> dict[str, Any]:
     """Prove one obligation, up to its first counterexample. Return the result as JSON.
 
+    With a sampler, the bounds are wider and only its paths are taken, so the result is no proof.
     Raises RuleError if there is no counterexample, and a rule misbehaves in a valid state.
     """
-    obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES)
+    obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES, sampler)
     returns = Returns()
-    results = _Results(name, ClaimSolver(timeout, hear), returns)
+    results = _Results(name, ClaimSolver(timeout, hear, Z3_OPTIONS), returns)
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
     with (
@@ -221,7 +238,10 @@ def prove_obligation(
             for path in paths:
                 count, begun = count + 1, time.process_time()
                 shapes.add(tuple(path.picks.items()))
-                results.add(path, explorer.taken)
+                if sampler is None:
+                    results.add(path, explorer.taken)
+                else:
+                    results.add_sample(path, explorer.taken, sampler)
                 judging += time.process_time() - begun
                 if results.refuted:
                     break
@@ -229,7 +249,7 @@ def prove_obligation(
             results.unknown = str(error)
     if results.broken_rule is not None and not results.refuted:
         raise results.broken_rule
-    if not (results.unknown or results.refuted or results.possible):
+    if not (results.unknown or results.refuted or results.possible or sampler):
         results.unknown = "no state takes this step, so nothing is proved of it"
     seconds, seconds_each = time.process_time() - started, judging / (results.paths.total() or 1)
     judged = [each for each in results.paths if each in results.possible]

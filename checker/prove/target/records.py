@@ -29,6 +29,9 @@ class Contents(Protocol):
     def key_of(self, source: SegmentId | RequestId) -> bytes | None:
         """Return the key of a record."""
 
+    def turns_of(self, piece: Piece) -> tuple[Piece, ...]:
+        """Return the parts of a piece that a loop takes, one in each turn."""
+
     def find(self, piece: Piece, request: RequestId) -> int | None:
         """Return the place in a piece of a request's first record there, or None."""
 
@@ -84,7 +87,8 @@ class Run(SymbolicLength):
         if not isinstance(part, slice):
             if len(self.pieces) != 1 or not isinstance(self, Records):
                 raise NotSymbolicError("a log is indexed by something other than a slice")
-            return Chunk(self.contents, self.pieces[0])
+            source, first, _ = self.pieces[0]
+            return Chunk(self.contents, Piece(source, first + self._from_start(part, 0), 1))
         if part.step is not None:
             raise NotSymbolicError("a log is sliced with a step")
         if not self.pieces:
@@ -116,11 +120,14 @@ class Records(Run):
     """The records of a span or of a batch."""
 
     def __iter__(self) -> Iterator[Chunk]:
-        return (Chunk(self.contents, piece) for piece in self.pieces)
+        return (Chunk(self.contents, piece) for piece in self._turns())
+
+    def _turns(self) -> Iterator[Piece]:
+        return (turn for piece in self.pieces for turn in self.contents.turns_of(piece))
 
     def enumerated(self, start: int) -> Iterator[tuple[int, Record]]:
         """Yield any one record of each piece with its index. It stands for all of the piece."""
-        for piece in self.pieces:
+        for piece in self._turns():
             if piece.length > 0:
                 place, record = self.contents.one_of(piece)
                 yield start + place, record

@@ -6,8 +6,10 @@ is what `removal_requests` reads.
 """
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any
 
+from malachi_model.checker.model.network.guarantees import AboutRecords
 from malachi_model.checker.model.network.nodes import Event
 from malachi_model.checker.prove.target.lazy import is_kept
 from malachi_model.checker.support.formulas import Formula, all_of, ascending, equal
@@ -17,19 +19,24 @@ from malachi_model.reference.target.messages import (
     Entry,
     Forward,
     Handover,
+    Health,
     Joined,
     Message,
     Operate,
+    Parts,
     Produce,
     Request,
     Response,
+    Result,
     TopicCommand,
+    ToVnode,
     View,
 )
-from malachi_model.reference.target.values import RequestId, Topic
+from malachi_model.reference.target.values import Address, RequestId, Topic
 from malachi_model.spec.commands import BindTopicPolicy, CreateTopic, DeleteTopic
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
-from malachi_model.spec.vocabulary import Page, Placement, RangeId, Sequence, State
+from malachi_model.spec.vocabulary import Placement, RangeId, Sequence, State
 
 
 def received(event: Event | None, *kinds: type) -> Any:  # noqa: ANN401 - of one of these kinds
@@ -41,8 +48,13 @@ def received(event: Event | None, *kinds: type) -> Any:  # noqa: ANN401 - of one
 def only_its_role_sends_it(message: Message) -> Formula:
     """[TGT-28] No node makes up a request, a command, its confirmation or a handover."""
     if isinstance(message, Decided | Response):
-        return isinstance(message.result, Refusal | Placement | Page)
+        return isinstance(message.result, Refusal | AboutRecords)
     return not isinstance(message, Request | Operate | Handover | Joined)
+
+
+def a_coordinator_makes_no_request(message: Message) -> Formula:
+    """[TGT-57] What a coordinator sends to a vnode has no request, so it gets no brief view."""
+    return not isinstance(message, ToVnode) or getattr(message, "request", None) is None
 
 
 # At a frontend.
@@ -61,7 +73,7 @@ def a_command_is_that_of_its_client(event: Event, sent: Operate, asked: Asked) -
 
 def only_the_vnode_confirms_a_command(event: Event, sent: Response, asked: Asked) -> Formula:
     """[TGT-43] A frontend confirms a command only after the vnode, and a batch with its offsets."""
-    if isinstance(sent.result, Refusal | Placement):
+    if isinstance(sent.result, Refusal | Placement | Parts | Health):
         return True
     decided = received(event, Decided)
     if decided is not None and decided.request == sent.request and decided.result == sent.result:
@@ -106,8 +118,12 @@ def a_vnode_remembers_its_decisions(before: Entry, after: Entry) -> Formula:
         for client, earlier in before.decided.items()
         for later in [after.decided.get(client)]
     )
-    results = (result for _, result in after.decided.values())
-    return all_of(*kept, not any(isinstance(result, Placement | Page) for result in results))
+    return all_of(*kept, no_decision_is_about_records(after.decided))
+
+
+def no_decision_is_about_records(decided: Map[Address, tuple[int, Result]]) -> Formula:
+    """[TGT-30] No result that a vnode remembers acknowledges or serves a record."""
+    return not any(isinstance(result, AboutRecords) for _, result in decided.values())
 
 
 def a_command_is_for_one_version(accepted: Operate | None, before: Topic, after: Topic) -> Formula:
@@ -124,6 +140,13 @@ def only_a_deletion_unlists_a_range(command: object, before: Topic, after: Topic
     added = set(after.logs) - set(before.logs)
     is_deleted = isinstance(command, DeleteTopic) and command.topic == before.name
     return new == (set() if is_deleted else old | added)
+
+
+def a_range_keeps_its_keys(before: Topic, after: Topic) -> Formula:
+    """[TGT-28] A range owns the same keys, and has the same ancestors, as long as it exists."""
+    fixed = attrgetter("key_start", "key_end", "keyspace_size", "parents")
+    old, new = before.metadata.ranges, after.metadata.ranges
+    return all(fixed(block) == fixed(new.get(range_id, block)) for range_id, block in old.items())
 
 
 def a_topic_has_the_policy_that_was_bound(command: object, before: Topic, after: Topic) -> Formula:

@@ -22,18 +22,26 @@ from malachi_model.checker.model.network.nodes import (
 from malachi_model.checker.prove.target import arbitrary, changes, listings
 from malachi_model.checker.prove.target.closure import require_closure
 from malachi_model.checker.prove.target.history import key_of
-from malachi_model.checker.prove.target.lazy import changed_fields, settled
+from malachi_model.checker.prove.target.lazy import changed_fields, is_kept, settled
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.names import OTHER
+from malachi_model.checker.prove.target.narrowing import Varies
 from malachi_model.checker.prove.target.records import Piece, Records, pieces_of
 from malachi_model.checker.prove.target.requests import received
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import UncoveredError, build
-from malachi_model.checker.support.formulas import Formula, all_equal, all_of, equal
+from malachi_model.checker.support.formulas import (
+    Formula,
+    all_equal,
+    all_of,
+    any_of,
+    ascending,
+    equal,
+)
 from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.messages import Absent, Append, Holds, Status, Stored
 from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
-from malachi_model.reference.target.values import Disk, RequestId
+from malachi_model.reference.target.values import Disk, RequestId, Segment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence
 
@@ -72,6 +80,28 @@ def a_pending_answer_waits_for_its_batch(
     is_written = guarantees.is_written_at(history, it, request, answer.offset)
     is_awaited = equal(waiter.end, answer.offset + history.count_of(request))
     return all_of(is_here, it.is_opened, is_written, is_awaited)
+
+
+def a_primary_keeps_its_own_head(segment_id: SegmentId, head: Segment | None) -> Formula:
+    """[TGT-52] The segment that a primary keeps for its reminders is the head that it leads."""
+    return head is None or (head.seal is None and all_equal(key_of(head.id), key_of(segment_id)))
+
+
+def only_expired_copies_are_forgotten(history: History, marks: Map[RangeId, int]) -> Formula:
+    """[TGT-53] All segments below a watermark have expired."""
+    # This is what `Remove` guarantees of the last of them, so it stays true.
+    lasts = (SegmentId(range_id, Sequence(mark - 1)) for range_id, mark in marks.items())
+    return all_of(*(any_of(ascending(it.seq, -1), history.segment(it).is_expired) for it in lasts))
+
+
+def a_watermark_never_falls(before: Map[RangeId, int], after: Map[RangeId, int]) -> Formula:
+    """[TGT-53] A store never takes a copy that it has forgotten for one that it has not had."""
+    return all_of(*(ascending(mark, after.get(range_id, 0)) for range_id, mark in before.items()))
+
+
+def _is_below(marks: Map[RangeId, int], segment_id: SegmentId) -> bool:
+    """Whether a store may have forgotten a copy. The history then keeps what the copy had last."""
+    return segment_id.range_id in marks and segment_id.seq < marks[segment_id.range_id]
 
 
 def a_store_keeps_its_disk(expected: Disk, after: Store) -> Formula:
@@ -117,12 +147,25 @@ def any_waiter(
     return waiter
 
 
+def _any_waiters(scene: Scene, name: str) -> tuple[Waiter, ...]:
+    is_counting = received(scene.event, Holds) is not None
+    if Varies.WAITERS not in scene.case.varies:
+        return (any_waiter(scene, name, 0, (Stored,)),) if is_counting else ()
+    most = scene.case.elements - (not is_counting)  # an Append adds one
+    count = scene.pick(f"the waiters of {name}", *range(most + 1))
+    kinds = (Stored, Absent) if count == 1 or scene.case.is_wide else (Stored,)
+    return tuple(any_waiter(scene, name, place, kinds) for place in range(count))
+
+
 def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
     """Return what the primary of the segment with this name may know. Its copy saves paths."""
 
+    def followers() -> tuple[Disk, ...]:
+        return listings.first_disks(scene, name)[1:]
+
     def held() -> Map[Disk, int]:
         ends = {}
-        for follower in listings.first_disks(scene, name)[1:]:
+        for follower in followers():
             if scene.may(f"b{follower.broker} has confirmed {name}"):
                 ends[follower] = arbitrary.offset_in(scene, f"{name} at b{follower.broker}", name)
                 if copy is not None:
@@ -131,13 +174,31 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
         scene.assume(a_primary_counts_only_what_was_confirmed(it, Map(ends)))
         return Map(ends)
 
-    def waiters() -> tuple[Waiter, ...]:
-        counts = (0, 1, 2) if received(scene.event, Holds) else (0, 1)  # an Append adds the second
-        count = scene.pick(f"the waiters of {name}", *counts)
-        kinds = (Stored, Absent) if count == 1 else (Stored,)
-        return tuple(any_waiter(scene, name, place, kinds) for place in range(count))
+    def sent() -> Map[Disk, int]:
+        # Of the other segments, only one has records on their way, and only to one follower.
+        most = None if scene.case.is_wide else {LED[0]: 1, LED[1]: 0}.get(name)
+        return Map(
+            (follower, scene.integer(f"{name} sent to b{follower.broker}"))
+            for follower in followers()[:most]
+            if scene.may(f"{name} is on its way to b{follower.broker}")
+        )
 
-    return build(scene, Lead, f"{name} lead", held=held, waiters=waiters)
+    def reminded() -> frozenset[Disk]:
+        return frozenset(followers() if scene.may(f"the followers of {name} are reminded") else ())
+
+    def segment() -> Segment | None:
+        return listings.head(scene, name) if name in LED or scene.may(f"{name} is kept") else None
+
+    return build(
+        scene,
+        Lead,
+        f"{name} lead",
+        held=held,
+        waiters=partial(_any_waiters, scene, name),
+        sent=sent,
+        reminded=reminded,
+        segment=segment,
+    )
 
 
 LED = ("led segment", "led segment of another range")
@@ -178,23 +239,40 @@ def _lazy_copy(scene: Scene, name: str, disk: Disk) -> Copy:
     return build(scene, Copy, f"{name} copy", **makers)
 
 
+def _any_watermarks(scene: Scene, subject: SegmentId, other: SegmentId) -> Map[RangeId, int]:
+    if not scene.may("the store has watermarks"):
+        return Map()
+    below_other = other.seq - scene.integer("below the other range's copies", 0)
+    marks = Map([(subject.range_id, scene.integer("watermark")), (other.range_id, below_other)])
+    scene.assume(only_expired_copies_are_forgotten(scene.before, marks))
+    return marks
+
+
 def _any_store(scene: Scene) -> Store:
     """Return a store with any copy of the event's segment, or none, and some other copies."""
     subject = listings.segment_id(scene)
     others = _bystanders(scene, subject)
-    disk = Disk(scene.pick("the store", *scene.brokers), scene.integer("the store's disk", 0))
+    broker = scene.vary(Varies.COPIES, "the store", *scene.brokers)
+    disk = Disk(broker, scene.integer("the store's disk", 0))
+    marks = partial(_any_watermarks, scene, subject, others["segment of another range"])
     copies = [(scene.give(others[name]), _lazy_copy(scene, name, disk)) for name in others]
     leads = [(others[name], any_lead(scene, name, None)) for name in LED]
-    copy = any_copy(scene, SUBJECT, disk, None, *Status)
+    status = scene.vary(Varies.COPIES, "the event's copy", *Status, None)
+    is_forgotten = status is None and _is_below(marks(), subject)
+    copy = None if is_forgotten else any_copy(scene, SUBJECT, disk, status)
     scene.assume(*scene.invariant_of(subject))
     if copy is not None:
         copies.insert(0, (subject, settled(copy)))
         # The primary is the first replica of a message's segment, or a move has unlisted it.
-        may_lead = copy.status is Status.OPEN and disk.broker not in scene.brokers[1:-1]
-        if may_lead and scene.may("the store leads"):
+        may_lead = status is Status.OPEN and (
+            scene.case.is_wide or broker not in scene.brokers[1:-1]
+        )
+        if may_lead and scene.vary(Varies.COPIES, "the store leads", True, False):
             scene.assume(only_an_open_primary_leads(scene.before.segment(subject), disk, copy))
             leads.insert(0, (subject, any_lead(scene, SUBJECT, copy)))
-    return build(scene, Store, "store", disk=disk, copies=Map(copies), leads=Map(leads))
+    return build(
+        scene, Store, "store", disk=disk, copies=Map(copies), leads=Map(leads), expired=marks
+    )
 
 
 # The step.
@@ -212,11 +290,23 @@ def take_step(scene: Scene, kind: type) -> None:
             disk = Disk(disk.broker, event.fresh_id)
     elif kind is Damage and event.segment_id in before.copies:
         left = with_erased_copy(settled(before), event.segment_id)
+    elif kind is Holds and (led := event.message.segment.id) in before.leads:
+        scene.hint(event.message.end, end_of(before.copies[led].span))
     after = scene.step(left, event)
 
     scene.require(a_store_keeps_its_disk, disk, after)
+    _follow_store(scene, event, disk, before, after)
+    require_closure(scene)
+
+
+def _follow_store(scene: Scene, event: Event, disk: Disk, before: Store, after: Store) -> None:
+    if not is_kept(before, after, "expired"):
+        scene.require(a_watermark_never_falls, before.expired, after.expired)
+        scene.require(only_expired_copies_are_forgotten, scene.history, after.expired)
     changed = _changed_keys(before.copies, after.copies)
     for segment_id in changed:
+        if segment_id not in after.copies and _is_below(after.expired, segment_id):
+            continue
         if segment_id in before.copies:
             settled(before.copies[segment_id])  # its invariant is assumed once it is read
         scene.consider(segment_id)
@@ -225,7 +315,6 @@ def take_step(scene: Scene, kind: type) -> None:
         old = before.leads.get(segment_id)
         if lead is not old or segment_id in changed:
             _require_lead(scene, after, segment_id, changed_fields(old, lead))
-    require_closure(scene)
 
 
 def _changed_keys(before: Map[SegmentId, Copy], after: Map[SegmentId, Copy]) -> list[SegmentId]:
@@ -254,5 +343,6 @@ def _require_lead(scene: Scene, store: Store, segment_id: SegmentId, new: dict[s
     it = scene.history.segment(segment_id)
     scene.require(only_an_open_primary_leads, it, store.disk, store.copies.get(segment_id))
     scene.require(a_primary_counts_only_what_was_confirmed, it, new.get("held", Map()))
+    scene.require(a_primary_keeps_its_own_head, segment_id, new.get("segment"))
     for waiter in new.get("waiters", ()):
         scene.require(a_pending_answer_waits_for_its_batch, scene.history, segment_id, waiter)

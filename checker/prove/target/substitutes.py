@@ -1,8 +1,8 @@
 """What the roles see in the place of a few functions while they run on unknown values.
 
-These are `len`, `enumerate`, `type`, `replace`, the size of a record, the rank of a broker and the
-hashes of ids. The proof trusts that each substitute means the same as its original. So it is
-undecided if an original has been edited.
+These are `len`, `enumerate`, `type`, `replace`, the size of a record, the rank of a broker, the
+hashes of ids, and the client's name in the id of a part. The proof trusts that each substitute
+means the same as its original. So it is undecided if an original has been edited.
 """
 
 import ast
@@ -22,6 +22,7 @@ from malachi_model.checker.prove.stand_ins import SymbolicLength
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.lazy import Few, lazy_replace
 from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.parts import named_for_a_part
 from malachi_model.checker.prove.target.records import Chunk, Records, Requests
 from malachi_model.checker.prove.target.typed import field_types, special_methods
 from malachi_model.checker.support.definitions import hash_of_tree, parse_stripped
@@ -39,11 +40,13 @@ _IDS = {
     RequestId: ("client", "number"),
 }
 """The history is a function of these fields."""
+_PART_FOR: Any = getattr(RequestId, "part_for", None)
 ORIGINALS = {
+    "RequestId.part_for": "d38df318923a",
     "encoded_size": "caa7acb9437f",
     "ranking": "d657c29ed0ab",
     "replace": "99d7cb11221a",
-    "Settings.__post_init__": "0361e36fd571",
+    "Settings.__post_init__": "7ffc19a1aa6c",
 }
 """The hash of each function for which a substitute was written. Lazy settings skip their check."""
 
@@ -51,7 +54,12 @@ ORIGINALS = {
 def edited_originals() -> Iterator[str]:
     """Describe each edit that a substitute would hide."""
     advice = "see checker/prove/target/substitutes.py"
-    functions = [vars(values).get("encoded_size"), vars(placement).get("ranking"), replace]
+    functions = [
+        vars(values).get("encoded_size"),
+        vars(placement).get("ranking"),
+        replace,
+        _PART_FOR,
+    ]
     for function in filter(None, (*functions, *special_methods(Settings))):
         name, found = getattr(function, "__qualname__", repr(function)), _hash_of(function)
         if ORIGINALS.get(name) != found:
@@ -90,6 +98,11 @@ def _any_rank(_: SegmentId, broker: Any) -> int:  # noqa: ANN401 - a broker's na
     return int(broker * scene.vary(Varies.RANKINGS, "the order of the ranking", -1, 1))
 
 
+def _part_for(request: RequestId, range_id: RangeId) -> object:
+    scene = cast("Any", active_draw()).scene
+    return _PART_FOR(named_for_a_part(scene, request, range_id), range_id)
+
+
 _SUBSTITUTES = {
     "len": _length,
     "enumerate": _enumerate,
@@ -109,6 +122,7 @@ def substituted() -> Iterator[None]:
         if ranking := vars(placement).get("ranking"):
             any_ranking = partial(ranking, rank_fun=_any_rank)
             stack.enter_context(patch.dict(vars(placement), ranking=any_ranking))
+        stack.enter_context(patch.object(RequestId, "part_for", _part_for, create=True))
         stack.callback(setattr, Span.__init__, "__defaults__", Span.__init__.__defaults__)
         Span.__init__.__defaults__ = _defaults_of_a_span()
         # An unknown cannot be hashed, so maps have to compare these keys.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, partial
-from types import FunctionType, NoneType, UnionType
+from types import FunctionType, GenericAlias, NoneType, UnionType
 from typing import (
     Any,
     Literal,
@@ -24,7 +24,7 @@ from typing import (
 from malachi_model.checker.prove.target.constants import string_keys
 from malachi_model.checker.prove.target.lazy import Lazy
 from malachi_model.checker.prove.target.names import AnyString
-from malachi_model.checker.prove.target.narrowing import FIELDS, MOST_ELEMENTS
+from malachi_model.checker.prove.target.narrowing import FIELDS, FIXED, Case, Varies, most_entries
 from malachi_model.reference.target.values import Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
@@ -45,6 +45,8 @@ _NARROWED = {
 
 class Chooser(Protocol):
     """What this module needs of a `Scene`."""
+
+    case: Case
 
     def integer(self, name: str) -> int:
         """Return any integer."""
@@ -92,17 +94,17 @@ def any_of_type(scene: Chooser, hint: Hint, name: str) -> Any:  # noqa: ANN401, 
 def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
     kind, parts = origin_of(hint), get_args(hint)
     if kind is Map:
-        if not scene.may(f"{name} has an entry"):
-            return Map()
-        key = any_of_type(scene, parts[0], f"{name} key")
-        return Map({key: any_of_type(scene, parts[1], f"{name} value")})
+        count = scene.pick(f"the entries of {name}", *range(most_entries(scene.case) + 1))
+        return Map(
+            any_of_type(scene, GenericAlias(tuple, parts), f"{name}.{n}") for n in range(count)
+        )
     if kind not in {tuple, frozenset}:
         raise UncoveredError(
             f"the proof cannot choose every {getattr(hint, '__name__', hint)} for {name}:"
             " use int, bool, str, an enum, a dataclass, a tuple, a frozenset or a Map"
         )
     if kind is frozenset or ... in parts:
-        parts = parts[:1] * scene.pick(f"the length of {name}", *range(MOST_ELEMENTS + 1))
+        parts = parts[:1] * scene.pick(f"the length of {name}", *range(scene.case.elements + 1))
     return kind(any_of_type(scene, part, f"{name}.{place}") for place, part in enumerate(parts))
 
 
@@ -126,6 +128,7 @@ def build(
         values[field] = (
             scene.integer(its_name) if is_plain else partial(any_of_type, scene, hint, its_name)
         )
+    values |= _fixed_fields(cast("type", kind), scene.case.varies)
     later: dict[str, Any] = {
         field: value for field, value in values.items() if type(value) in {FunctionType, partial}
     }
@@ -145,6 +148,14 @@ def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]
                 " see checker/prove/target/narrowing.py"
             )
     return [(name, hint) for name, hint in hints.items() if name not in narrowed]
+
+
+@cache
+def _fixed_fields(kind: type, varies: Varies) -> dict[str, object]:
+    fixed = (kinds.get(kind, {}) for aspect, kinds in FIXED.items() if aspect not in varies)
+    return {
+        name: value for some in fixed for name, value in some.items() if name in field_types(kind)
+    }
 
 
 @cache

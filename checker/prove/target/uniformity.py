@@ -2,8 +2,9 @@
 
 The proof assumes that the roles treat a long collection as they treat a short one. No path can show
 that: a flag that leaks from one turn of a loop to the next needs two elements, and `sorted(x)[1:]`
-needs them out of order. So somebody has to accept each such statement, and a new one leaves the
-proof undecided until then.
+needs them out of order. A variable carries that to any other line of the function. So somebody has
+to accept each function with such a statement, and an edit of it leaves the proof undecided until
+then. The cases of a `match` that ends a function count apart, so that a message can be added.
 
 Two uses of a collection need no acceptance: access by a key, and a tuple with one result for each
 element.
@@ -11,6 +12,7 @@ element.
 
 import ast
 from collections.abc import Iterator
+from copy import copy
 from functools import cache
 
 from malachi_model.checker.prove.target.constants import modules_in
@@ -46,16 +48,34 @@ def _fields_of(*collections: type) -> set[str]:
     return found
 
 
-def bounded_uses(node: ast.AST) -> Iterator[tuple[ast.AST, int, str]]:
-    """Yield each loop or expression that depends on the bounds, with its line and its reason."""
+def bounded_parts(definition: ast.AST) -> Iterator[tuple[ast.AST, int, str]]:
+    """Yield a function or a constant, or each case, if it depends on the bounds, and say why."""
+    parts: list[ast.AST] = []
+    match definition:
+        case ast.FunctionDef(body=[*first, ast.Match(subject, cases)]):
+            for case in cases:
+                function = copy(definition)
+                function.body = [*first, ast.Match(subject, [case])]
+                parts.append(function)
+        case ast.FunctionDef() | ast.Assign():
+            parts.append(definition)
+        case _:
+            return
+    for part in parts:
+        if use := next(bounded_uses(part), None):
+            yield part, *use
+
+
+def bounded_uses(node: ast.AST) -> Iterator[tuple[int, str]]:
+    """Yield the line and the reason of each loop or expression that depends on the bounds."""
     if isinstance(node, ast.For | ast.While):
-        yield node, node.lineno, "a loop"
+        yield node.lineno, "a loop"
         return
     for part in ast.iter_child_nodes(node):
         if isinstance(part, _BLOCKS):
             yield from bounded_uses(part)
         elif isinstance(part, ast.expr | ast.pattern) and (reason := next(_reasons(part), None)):
-            yield part, part.lineno, reason
+            yield part.lineno, reason
 
 
 def _reasons(node: ast.AST) -> Iterator[str]:

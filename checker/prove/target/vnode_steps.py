@@ -1,16 +1,17 @@
 """The obligations of a vnode: its listings change only as allowed, and its views are true."""
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.network.guarantees import was_log
 from malachi_model.checker.model.network.history import History, same_broker
 from malachi_model.checker.model.network.nodes import Event, crashed
-from malachi_model.checker.prove.target import arbitrary, changes, listings, requests
+from malachi_model.checker.prove.target import arbitrary, changes, listings, proposals, requests
 from malachi_model.checker.prove.target.closure import require_closure
-from malachi_model.checker.prove.target.lazy import is_kept, settled
-from malachi_model.checker.prove.target.names import NAME, OTHER, OWNER, SUCCESSOR
-from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.lazy import changed_fields, is_kept, settled
+from malachi_model.checker.prove.target.names import HASHES, NAME, OTHER, OWNER, SUCCESSOR
+from malachi_model.checker.prove.target.narrowing import Varies, most_entries
 from malachi_model.checker.prove.target.scene import Scene
 from malachi_model.checker.prove.target.typed import any_of_type, build
 from malachi_model.checker.support.formulas import (
@@ -19,6 +20,7 @@ from malachi_model.checker.support.formulas import (
     any_of,
     equal,
     iff,
+    negation,
 )
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.target.events import Delivery, Start, Tick
@@ -27,9 +29,10 @@ from malachi_model.reference.target.messages import (
     Entry,
     Handover,
     Joined,
+    Present,
     Send,
 )
-from malachi_model.reference.target.values import Disk, Log, Topic
+from malachi_model.reference.target.values import Disk, Log, Membership, Ring, Topic
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import NoSuchTopic, Ok
@@ -43,6 +46,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 ALONE, BOTH = frozenset({OWNER}), frozenset({OWNER, SUCCESSOR})
+Tokens = Mapping[VnodeId, int]
 
 # What the state of a vnode guarantees.
 
@@ -57,27 +61,41 @@ def a_vnode_lists_the_history(history: History, range_id: RangeId, log: Log) -> 
         for it in [history.segment(segment.id)]
     )
     return all_of(
-        was_log(history, range_id, log),
+        all_of(was_log(history, range_id, log), equal(log.omitted, 0)),
         all_of(equal(log.next_seq, known.opened), equal(first_seq, known.expired)),
         any_of(equal(first_seq, 0), equal(log.start, last_expired.seal_end)),
         *is_current,
     )
 
 
-def _owned_by(vnode: Vnode) -> set[TopicName]:
-    """Return the names on a vnode's arc of the ring: see `names.TOKENS`."""
-    if vnode.name == SUCCESSOR:
-        return {NAME} if vnode.ring else set()
-    return {OTHER} if SUCCESSOR in vnode.ring else {NAME, OTHER}
+def _owner_at(tokens: Tokens, ring: Ring, position: int) -> VnodeId | None:
+    """Return the first vnode of a ring at or after a position, or else its very first."""
+    return min(ring, key=lambda vnode: (tokens[vnode] < position, tokens[vnode]), default=None)
 
 
-def a_ring_changes_only_by_a_handover(event: Event, before: Vnode, after: Vnode) -> Formula:
+def _owned_by(tokens: Tokens, vnode: VnodeId, ring: Ring) -> set[TopicName]:
+    """Return the names on a vnode's arc of a ring."""
+    return {name for name in HASHES if _owner_at(tokens, ring, HASHES[name]) == vnode}
+
+
+def _given_to(before: Vnode, after: Vnode) -> Ring:
+    """Return the vnodes to which a step has given a part of its vnode's arc."""
+    return after.ring - before.ring if before.ring else frozenset()
+
+
+def a_ring_changes_only_by_a_handover(
+    tokens: Tokens, event: Event, before: Vnode, after: Vnode
+) -> Formula:
     """[TGT-33] A vnode gives names up only in a handover, and gets them only from one."""
-    if after.name != before.name or after.ring not in (before.ring, BOTH):
+    if after.name != before.name or not before.ring <= after.ring <= tokens.keys():
         return False
-    if after.ring == before.ring:
-        return True
-    return SUCCESSOR in after.handovers if before.ring else bool(requests.received(event, Handover))
+    if after.ring and not before.ring:
+        arrived = requests.received(event, Handover)
+        return arrived is not None and after.ring == arrived.ring
+    return all(
+        new in after.handovers and _owner_at(tokens, before.ring, tokens[new]) == before.name
+        for new in _given_to(before, after)
+    )
 
 
 def only_the_owner_lists_a_topic(entries: Map[TopicName, Entry], owned: set[TopicName]) -> Formula:
@@ -94,10 +112,12 @@ def a_handover_stays_until_it_is_confirmed(event: Event, before: Vnode, after: V
     """[TGT-33] A vnode keeps its handover unchanged until the new vnode says that it has joined."""
     if is_kept(before, after, "handovers"):
         return True
-    if before.ring == ALONE and after.ring == BOTH:
-        return all(to == SUCCESSOR and it.ring == BOTH for to, it in after.handovers.items())
+    for to, handover in after.handovers.items():
+        is_new = to in _given_to(before, after) and handover.ring == after.ring
+        if not is_new and handover is not before.handovers.get(to):
+            return False
     is_joined = isinstance(event, Delivery) and isinstance(event.message, Joined)
-    return all(it is before.handovers.get(to) for to, it in after.handovers.items()) and all(
+    return all(
         to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr]
         for to in before.handovers
     )
@@ -126,17 +146,20 @@ def current_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
     return log
 
 
-def _any_entry(scene: Scene, name: str, called: TopicName, *, is_current: bool) -> Entry:
-    def decided() -> object:
-        if not scene.vary(Varies.DECISIONS, f"{name} has decided", False, True):
-            return Map()
-        result: object = scene.pick(f"{name} result", Ok(), NoSuchTopic())
-        client, number = any_of_type(scene, str, f"{name} client"), scene.integer(f"{name} number")
-        return Map({client: (number, result)})
+def _any_decisions(scene: Scene, name: str) -> Map[str, tuple[int, object]]:
+    found = Map[str, tuple[int, object]]()
+    for place in range(scene.pick(f"the results of {name}", *range(most_entries(scene.case) + 1))):
+        client, number = any_of_type(scene, tuple[str, int], f"{name} request {place}")
+        found = found.set(
+            client, (number, scene.pick(f"{name} result {place}", Ok(), NoSuchTopic()))
+        )
+    return found
 
+
+def _any_entry(scene: Scene, name: str, called: TopicName, *, is_current: bool) -> Entry:
     any_log = current_log if is_current else listings.past_log
     topic = listings.topic(scene, f"{name}.topic", called, any_log)
-    return build(scene, Entry, name, topic=topic, decided=decided)
+    return build(scene, Entry, name, topic=topic, decided=partial(_any_decisions, scene, name))
 
 
 def _any_entries(
@@ -150,38 +173,74 @@ def _any_entries(
 
 
 def _any_disks(scene: Scene, name: str) -> Map[Broker, Disk]:
-    return Map((broker, listings.disk_on(scene, name, broker)) for broker in scene.brokers)
+    membership: Membership = any_of_type(scene, Membership, f"{name}.membership")
+    brokers = (*scene.brokers, *(disk.broker for disk in membership.added))
+    return Map((broker, listings.disk_on(scene, name, broker)) for broker in brokers)
 
 
-def _fields_of_a_handover(scene: Scene, name: str, *, is_current: bool) -> dict[str, object]:
+def _any_ring(scene: Scene, name: str, *members: VnodeId) -> Ring:
+    others = (it for it in arbitrary.tokens(scene) if it not in members)
+    return frozenset({*members, *(it for it in others if scene.may(f"{name} knows {it}"))})
+
+
+def _fields_of_a_handover(
+    scene: Scene, name: str, to: VnodeId, *, is_current: bool
+) -> dict[str, object]:
     """Until its vnode joins, a handover has the topic as it is. Afterwards, it grows old."""
-    entries = partial(_any_entries, scene, name, {NAME}, is_current=is_current)
-    return {"ring": BOTH, "disks": partial(_any_disks, scene, name), "entries": entries}
+    ring = _any_ring(scene, name, OWNER, to)
+    owned = _owned_by(arbitrary.tokens(scene), to, ring)
+    entries = partial(_any_entries, scene, name, owned, is_current=is_current)
+    return {"ring": ring, "disks": partial(_any_disks, scene, name), "entries": entries}
 
 
-def _any_vnode(scene: Scene) -> Vnode:
-    places = [(OWNER, ALONE), (OWNER, BOTH), (SUCCESSOR, frozenset())]
-    if Varies.RINGS in scene.case.varies:
-        places.append((SUCCESSOR, BOTH))
-    name, ring = scene.pick("the vnode", *places)
+def _any_place(scene: Scene) -> tuple[VnodeId, Ring]:
+    """Return the name of any vnode, and its ring."""
+    if scene.case.is_wide:
+        name = scene.pick("the vnode", *arbitrary.tokens(scene))
+        has_joined = name == OWNER or scene.may("the vnode has joined")
+        return name, _any_ring(scene, "the vnode", OWNER, name) if has_joined else frozenset()
+    places = [(OWNER, ALONE), (OWNER, BOTH), (SUCCESSOR, frozenset()), (SUCCESSOR, BOTH)]
+    return scene.vary(Varies.RINGS, "the vnode", *places)
+
+
+def _any_vnode(scene: Scene, kind: type) -> Vnode:
+    name, ring = _any_place(scene)
+    owned = _owned_by(arbitrary.tokens(scene), name, ring)
+
+    def handover(to: VnodeId) -> Handover:
+        narrowed = _fields_of_a_handover(scene, f"pending for {to}", to, is_current=False)
+        return build(scene, Handover, f"pending for {to}", **narrowed)
 
     def handovers() -> Map[VnodeId, Handover]:
-        if (name, ring) != (OWNER, BOTH) or not scene.may("a handover is pending"):
-            return Map()
-        narrowed = _fields_of_a_handover(scene, "pending", is_current=False)
-        return Map({SUCCESSOR: build(scene, Handover, "pending", **narrowed)})
+        later = sorted(ring - {OWNER, name})
+        return Map((to, handover(to)) for to in later if scene.may(f"{to} has not confirmed"))
 
-    vnode: Vnode = build(
+    return build(
         scene,
         Vnode,
         "vnode",
         name=name,
         ring=ring,
-        disks=lambda: _any_disks(scene, "known") if ring else Map(),
-        entries=lambda: _any_entries(scene, "vnode", _owned_by(vnode), is_current=True),
+        disks=lambda: _any_disks(scene, "vnode") if ring else Map(),
+        entries=partial(_any_entries, scene, "vnode", owned, is_current=True),
         handovers=handovers,
+        decided=partial(_any_decisions, scene, "vnode"),
+        proposals=partial(proposals.any_proposals, scene, kind),
+        avoided=lambda: frozenset(scene.brokers[: scene.pick("the avoided brokers", 0, 1)]),
     )
-    return vnode
+
+
+def _any_event(scene: Scene, kind: type, vnode: Vnode) -> Event:
+    narrowed = {}
+    if kind is Handover:
+        narrowed = _fields_of_a_handover(scene, "message", vnode.name, is_current=not vnode.ring)
+    event: Event = arbitrary.event(scene, kind, vnode.name, **narrowed)
+    if isinstance(event, Delivery) and not requests.a_coordinator_makes_no_request(event.message):
+        scene.assume(negation(scene.before.is_coordinator(event.sender)))
+    if kind is Present and Varies.PROPOSALS not in scene.case.varies:
+        disk = requests.received(event, Present).disk
+        scene.draw.assume(lambda: disk.broker == scene.brokers[0])
+    return event
 
 
 # The step.
@@ -189,16 +248,16 @@ def _any_vnode(scene: Scene) -> Vnode:
 
 def take_step(scene: Scene, kind: type) -> None:
     """Let any vnode take one step on any event of a kind."""
-    before, narrowed = _any_vnode(scene), {}
-    if kind is Handover:
-        narrowed = _fields_of_a_handover(scene, "message", is_current=not before.ring)
-    event = arbitrary.event(scene, kind, before.name, **narrowed)
+    before = _any_vnode(scene, kind)
+    event = _any_event(scene, kind, before)
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
-    scene.require(a_ring_changes_only_by_a_handover, event, before, after)
+    scene.require(a_ring_changes_only_by_a_handover, arbitrary.tokens(scene), event, before, after)
     scene.require(a_handover_stays_until_it_is_confirmed, event, before, after)
-    if not is_kept(before, after, "disks"):
-        scene.require(a_vnode_lists_each_disk_under_its_broker, after.disks)
+    new = changed_fields(before, after)
+    scene.require(a_vnode_lists_each_disk_under_its_broker, new.get("disks", Map()))
+    scene.require(requests.no_decision_is_about_records, new.get("decided", Map()))
+    scene.require(proposals.a_proposal_is_kept_under_its_range, new.get("proposals", Map()))
     if after.ring != before.ring or not is_kept(before, after, "entries"):
         _follow_entries(scene, event, before, after)
     for sent in scene.sends:
@@ -213,13 +272,16 @@ def take_step(scene: Scene, kind: type) -> None:
 def _follow_entries(scene: Scene, event: Event, before: Vnode, after: Vnode) -> None:
     """Follow each topic that the vnode had or has got, also into a handover."""
     old, new = before.entries, after.entries
-    scene.require(only_the_owner_lists_a_topic, new, _owned_by(after))
+    tokens = arbitrary.tokens(scene)
+    scene.require(only_the_owner_lists_a_topic, new, _owned_by(tokens, after.name, after.ring))
     arrived = requests.received(event, Handover)
     if arrived is not None and after.ring and not before.ring:
         old = arrived.entries
-    if before.ring == ALONE and SUCCESSOR in after.handovers:
-        leaving = after.handovers[SUCCESSOR]
-        scene.require(only_the_owner_lists_a_topic, leaving.entries, {NAME})
+    for to in sorted(it for it in _given_to(before, after) if it in after.handovers):
+        leaving = after.handovers[to]
+        scene.require(
+            only_the_owner_lists_a_topic, leaving.entries, _owned_by(tokens, to, after.ring)
+        )
         scene.require(a_vnode_lists_each_disk_under_its_broker, leaving.disks)
         new = new.update(leaving.entries)
     for name in (NAME, OTHER):
@@ -244,11 +306,12 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
     if accepted or not is_kept(before, after, "metadata") or set(before.logs) != set(after.logs):
         command = None if accepted is None else accepted.command
         scene.require(requests.only_a_deletion_unlists_a_range, command, before, after)
+        scene.require(requests.a_range_keeps_its_keys, before, after)
         scene.require(requests.a_topic_has_the_policy_that_was_bound, command, before, after)
         scene.require(requests.a_deletion_ends_before_the_name_is_used_again, command, before)
         scene.require(requests.the_ranges_of_a_topic_fit_together, after)
     scene.true_topics.append(after)
-    empty = Log(start=0, segments=(), next_seq=0)
+    empty = Log(start=0, segments=(), next_seq=0, omitted=0)
     for range_id in sorted({*before.logs, *after.logs}):
         old, new = before.logs.get(range_id, empty), after.logs.get(range_id, empty)
         if old is empty:

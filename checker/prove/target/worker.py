@@ -3,6 +3,7 @@
 import json
 import signal
 import sys
+from functools import cache
 from pathlib import Path
 
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
@@ -10,8 +11,10 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
 from malachi_model.checker.prove.solving import QueryWriter
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_runs
+from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.proof import prove_obligation
+from malachi_model.checker.prove.target.sampling import Sampler, sample_named
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 
@@ -25,11 +28,18 @@ def main() -> None:
     asked, defect = given["asked"], given["defect"] and target_defect_named(given["defect"])
     bounds, folder = Bounds(asked["replicas"], asked["segments"]), asked["scripts"]
     roles = defect.roles if defect else Roles()
+    last_proof = cache(LastProof)
     for name in map(str.strip, sys.stdin):
         hear = None if folder is None else QueryWriter(Path(folder), name).write_query
         try:
             if name == LARGE_RUNS:
                 result = refute_by_runs(asked["timeout"], roles)
+            elif sample := sample_named(name):
+                sampler = Sampler(sample.paths, last_proof().edited)
+                result = prove_obligation(
+                    sample.obligation, bounds, asked["timeout"], hear, roles, sampler
+                )
+                result["step"] = name
             else:
                 result = prove_obligation(name, bounds, asked["timeout"], hear, roles)
         except BaseException as error:

@@ -1,0 +1,42 @@
+"""Any brokers that have joined or retired. They matter only for who is chosen."""
+
+from malachi_model.checker.prove.target.listings import disk_on
+from malachi_model.checker.prove.target.narrowing import Varies
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import build, makes
+from malachi_model.checker.support.formulas import Formula
+from malachi_model.reference.target.values import Disk, Membership
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Attributes, Broker
+
+
+def possible_brokers(scene: Scene) -> tuple[Broker, ...]:
+    """Return the first brokers, and if the case varies the members, one that can join."""
+    if Varies.MEMBERS not in scene.case.varies:
+        return scene.brokers
+    return (*scene.brokers, scene.newcomer)
+
+
+def enough_brokers_stay_in_service(scene: Scene, membership: Membership) -> Formula:
+    """[TGT-58] No fewer brokers are in service than a segment has replicas."""
+    brokers = {*scene.brokers, *(disk.broker for disk in membership.added)}
+    return len(brokers - membership.retired) >= scene.bounds.replicas
+
+
+@makes(Membership)
+def _membership(scene: Scene, name: str) -> Membership:
+    def has_grown() -> bool:
+        return scene.vary(Varies.MEMBERS, f"{name} has grown", False, True)
+
+    def added() -> Map[Disk, Attributes]:
+        if not has_grown():
+            return Map()
+        return Map({disk_on(scene, "first", scene.newcomer): Map()})
+
+    def retired() -> frozenset[Broker]:
+        if not scene.vary(Varies.MEMBERS, f"{name} has shrunk", False, True):
+            return frozenset()
+        first, spare = scene.widen(f"{name} lacks", *scene.brokers), scene.brokers[-1]
+        return frozenset({first, spare} if has_grown() else {first})
+
+    return scene.give(build(scene, Membership, name, added=added, retired=retired))

@@ -1,0 +1,47 @@
+"""The lemma on pacing: whatever is under way, it only holds messages back.
+
+So the tick of a coordinator is proved with no transfer under way.
+"""
+
+from collections.abc import Sequence
+
+from malachi_model.checker.prove.target import arbitrary, listings
+from malachi_model.checker.prove.target.lazy import lazy_replace
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import build
+from malachi_model.checker.support.formulas import Formula
+from malachi_model.reference.target import pacing
+from malachi_model.reference.target.messages import CopyReport, Inventory, Send, SendTail
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import SegmentId
+
+
+def pacing_only_holds_messages_back(wanted: Sequence[Send], leaving: Sequence[Send]) -> Formula:
+    """[TGT-65] Each message that leaves is one that the tick wanted to send."""
+    return all(any(send is each for each in wanted) for send in leaving)
+
+
+def pace_healing(scene: Scene) -> None:
+    """Pace a tail from two sources, with up to two transfers under way to its broker."""
+    *sources, to = scene.brokers
+    segment = listings.segment(scene)
+    ids = segment.id, listings.segment_id(scene, "other segment")
+    scene.draw.assume(lambda: ids[0].range_id != ids[1].range_id)
+
+    def about_some(kind: type, name: str) -> Map[SegmentId, object]:
+        chosen = [
+            (f"{name} {n}", it) for n, it in enumerate(ids) if scene.may(f"{name} {n} exists")
+        ]
+        return Map((segment_id, build(scene, kind, its_name)) for its_name, segment_id in chosen)
+
+    tail = lazy_replace(arbitrary.message(scene, SendTail), segment=segment, to=to)
+    wanted = [Send(source, tail) for source in sources[:2]]
+    inventory = build(scene, Inventory, "inventory", copies=lambda: about_some(CopyReport, "copy"))
+    _, leaving = scene.call(
+        pacing.pace,
+        settings=scene.settings,
+        transfers=Map({to: about_some(pacing.Transfer, "transfer")}),
+        inventories=Map({to: inventory} if scene.may("the broker has reported") else {}),
+        sends=list(wanted),
+    )
+    scene.require(pacing_only_holds_messages_back, wanted, leaving)

@@ -1,0 +1,51 @@
+"""Any answers that a check of health has got. The theorem relies on none of them."""
+
+from functools import partial
+
+from malachi_model.checker.prove.target import listings
+from malachi_model.checker.prove.target.lazy import lazy_replace
+from malachi_model.checker.prove.target.names import OWNER
+from malachi_model.checker.prove.target.narrowing import SURVEY_OF_B1, most_entries, most_segments
+from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.typed import build, makes
+from malachi_model.reference.target.health import Survey
+from malachi_model.reference.target.messages import Audited, Inventory
+from malachi_model.reference.target.values import Disk, Segment
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Broker, VnodeId
+
+
+def fields_of_an_audit(scene: Scene, name: str) -> dict[str, object]:
+    """Return the narrowed fields of any `Audited`."""
+
+    def disks() -> Map[Broker, Disk]:
+        return Map((it, listings.disk_on(scene, "known", it)) for it in scene.brokers)
+
+    def segments() -> tuple[Segment, ...]:
+        most = min(most_segments(scene.case, scene.bounds), most_entries(scene.case))
+        count = scene.pick(f"the segments of {name}", *range(most + 1))
+        return tuple(listings.segment(scene, f"{name}.{place}") for place in range(count))
+
+    return {"disks": disks, "segments": segments}
+
+
+@makes(Survey)
+def _survey(scene: Scene, name: str) -> Survey:
+    def audits() -> Map[VnodeId, Audited]:
+        if not scene.may(f"{name} has heard {OWNER}"):
+            return Map()
+        audit = build(scene, Audited, f"{name} audit", **fields_of_an_audit(scene, f"{name} audit"))
+        return Map({OWNER: lazy_replace(audit, vnode=OWNER)})
+
+    def inventory(broker: Broker) -> Inventory:
+        make = partial(build, scene, Inventory, f"{name} inventory {broker}")
+        if broker == scene.brokers[0]:
+            return make(disk=listings.disk_on(scene, "reported", broker))
+        return make(disk=listings.disk_on(scene, "known", broker), copies=Map())
+
+    def inventories() -> Map[Broker, Inventory]:
+        counts = (1,) if scene.case is SURVEY_OF_B1 else (0, 1, len(scene.brokers))
+        heard = scene.brokers[: scene.pick(f"the inventories of {name}", *counts)]
+        return Map((broker, inventory(broker)) for broker in heard)
+
+    return build(scene, Survey, name, audits=audits, inventories=inventories)
