@@ -50,17 +50,29 @@ def hear(survey: Survey, report: Audited | Inventory) -> Survey:
     """[TGT-64] Note an answer. Of a vnode, the first one stays, so that the survey ends."""
     if isinstance(report, Inventory):
         return replace(survey, inventories=survey.inventories.set(report.disk.broker, report))
-    if report.vnode in survey.audits:
-        return survey
-    return replace(survey, audits=survey.audits.set(report.vnode, report))
+    first = survey.audits.get(report.vnode)
+    kept = report if first is None else _without_expired(first, report)
+    return replace(survey, audits=survey.audits.set(report.vnode, kept))
+
+
+def _without_expired(first: Audited, other: Audited) -> Audited:
+    """Drop the segments that another answer shows as expired. Nobody will heal their copies."""
+    # A range that the other answer lacks may have moved to another vnode, so its segments stay.
+    oldest = {segment.id.range_id: segment.id.seq for segment in reversed(other.segments)}
+    listed = (each for each in first.segments if each.id.seq >= oldest.get(each.id.range_id, 0))
+    return replace(first, segments=tuple(listed))
 
 
 def questions(settings: Settings, request: RequestId, survey: Survey) -> Sends:
     """[TGT-64] Ask the vnodes that have not answered, or if all have, the brokers."""
     if vnodes := _silent_vnodes(settings, survey):
         return tuple(Send(vnode, Audit(request)) for vnode in vnodes)
-    brokers = _silent_brokers(settings, survey) or _lagging_brokers(settings, survey)
-    return tuple(Send(broker, ListCopies(request)) for broker in brokers)
+    if brokers := _silent_brokers(settings, survey):
+        return tuple(Send(broker, ListCopies(request)) for broker in brokers)
+    if lagging := _lagging_brokers(settings, survey):
+        audits = tuple(Send(vnode, Audit(request)) for vnode in sorted(survey.audits))
+        return tuple(Send(broker, ListCopies(request)) for broker in lagging) + audits
+    return ()
 
 
 def verdict(settings: Settings, survey: Survey) -> Health:

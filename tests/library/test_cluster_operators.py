@@ -5,7 +5,15 @@ from random import Random
 
 import pytest
 
-from malachi_model import Cluster, LastPage, Placement, Policy, Record, RequestError
+from malachi_model import (
+    Cluster,
+    LastPage,
+    Placement,
+    Policy,
+    Record,
+    RequestError,
+    RetentionPolicy,
+)
 from malachi_model.reference.target.messages import AddBroker, Obstacle, Reason
 from tests.support.unguarded_roles import deliver_all
 
@@ -159,3 +167,17 @@ def test_health_waits_for_a_short_copy_and_names_it_if_nobody_heals():
     cluster.start("c1")
     assert cluster.health().is_healed
     assert slow in cluster.holders(cluster.segments("t")[0])
+
+
+def test_health_waits_for_no_short_copy_that_has_expired():
+    cluster = Cluster(policy=Policy(retention=RetentionPolicy(max_bytes=0)))
+    cluster.create_topic("t")
+    cluster.partition("b1")
+    cluster.produce("t", b"a")
+    cluster.roll("t")
+    cluster.partition()
+    cluster.produce("t", b"b")
+    short = cluster.segments("t")[0]
+    assert cluster.holders(short) == ["b2", "b3"]
+    assert cluster.health().is_healed
+    assert short not in cluster.segments("t")
