@@ -315,6 +315,17 @@ class Tail:
     span: Span
     asker: Address
     """Who sent the `SendTail`."""
+    is_reminder: bool = False
+    """Whether it is empty because the records below its start were sent before."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resend:
+    """A store answers a reminder: the tail has not come, and its copy still ends at `start`."""
+
+    segment: Segment
+    start: int
+    asker: Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -647,6 +658,7 @@ ToStore = (
     | Remove
     | CheckDisk
     | Probe
+    | Resend
 )
 Routed = Fetch | OpenSegment | RecordSeal | Operate | Forward | MoveReplica | Expire
 """The messages that only one vnode may answer. The ring says which."""

@@ -27,6 +27,7 @@ from malachi_model.reference.target.messages import (
     Read,
     Remove,
     Replicate,
+    Resend,
     Send,
     Sends,
     SendTail,
@@ -43,6 +44,8 @@ from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
 
 BLANK = -1
 """The id of a disk that is not formatted yet."""
+SMALL_TAIL_BYTES = 256
+"""A tail of at most this size costs about as much as a reminder, and is simply sent again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +89,14 @@ class Lead:
 
 
 @dataclass(frozen=True, slots=True)
+class Shipment:
+    """A tail that was sent to a broker."""
+
+    end: int
+    is_reminded: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Store:
     """The state of a store."""
 
@@ -97,6 +108,7 @@ class Store:
     leads: Map[SegmentId, Lead] = Map()
     expired: Map[RangeId, int] = Map()
     """For each range, a number below which all segments have expired."""
+    shipments: Map[SegmentId, Map[Broker, Shipment]] = Map()
 
 
 Stepped = tuple[Store, Sends]
@@ -115,7 +127,7 @@ def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Step
             return _discard(store, segment_id, Status.DAMAGED)
 
 
-def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noqa: C901, PLR0911 - one case for each message
+def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noqa: C901, PLR0911, PLR0912 - one case for each message
     match message:
         case Append():
             return append(store, sender, message)
@@ -126,7 +138,11 @@ def _receive(store: Store, sender: Address, message: ToStore) -> Stepped:  # noq
         case Fence(segment):
             return fence(store, sender, segment)
         case SendTail():
-            return store, send_tail(store, sender, message)
+            return ship(store, sender, message)
+        case Resend():
+            return ship_again(store, Broker(sender), message)
+        case Tail(is_reminder=True) if complaint := ask_again(store, sender, message):
+            return store, complaint
         case Tail(segment) if segment.seal is None:
             return write_back(store, message)
         case Tail():
@@ -324,6 +340,54 @@ def send_tail(store: Store, asker: Address, message: SendTail) -> Sends:
     return (Send(message.to, Tail(segment, copy.span.between(message.start, end), asker)),)
 
 
+def ship(store: Store, asker: Address, message: SendTail) -> Stepped:
+    """[TGT-66] Send a large tail once. After that, send a reminder in its place.
+
+    Every node that closes or heals asks again and again. On a slow link the duplicates would queue
+    up, and starve the next head. The reminder queues behind the tail, and shows if that was lost.
+    """
+    segment_id = message.segment.id
+    sends = []
+    for send in send_tail(store, asker, message):
+        tail = send.message
+        if isinstance(tail, Tail) and tail.span.size > SMALL_TAIL_BYTES:
+            earlier = store.shipments.get(segment_id, Map()).get(message.to)
+            is_repeat = earlier is not None and earlier.end == tail.span.end
+            store = _with_shipment(
+                store, segment_id, message.to, Shipment(tail.span.end, is_repeat)
+            )
+            if is_repeat:
+                tail = replace(tail, span=Span(tail.span.end), is_reminder=True)
+        sends.append(Send(send.to, tail))
+    return store, tuple(sends)
+
+
+def ask_again(store: Store, source: Address, reminder: Tail) -> Sends:
+    """[TGT-66] Ask for the tail of which a source reminds, if the copy lacks it and can take it."""
+    segment = reminder.segment
+    copy = _copy_of(store, segment)
+    if copy.span.end >= reminder.span.start or _has_expired(store, segment.id):
+        return ()
+    if segment.seal is None and copy.status is not Status.FENCED:
+        return ()
+    return (Send(source, Resend(segment, copy.span.end, reminder.asker)),)
+
+
+def ship_again(store: Store, to: Broker, message: Resend) -> Stepped:
+    """[TGT-66] Send a lost tail again, once for all the reminders that were under way."""
+    segment = message.segment
+    shipment = store.shipments.get(segment.id, Map()).get(to)
+    if shipment is None or not shipment.is_reminded:
+        return store, ()
+    store = _with_shipment(store, segment.id, to, Shipment(shipment.end))
+    return store, send_tail(store, message.asker, SendTail(segment, message.start, to))
+
+
+def _with_shipment(store: Store, segment_id: SegmentId, to: Broker, shipment: Shipment) -> Store:
+    shipments = store.shipments.get(segment_id, Map()).set(to, shipment)
+    return replace(store, shipments=store.shipments.set(segment_id, shipments))
+
+
 def write_back(store: Store, message: Tail) -> Stepped:
     """[TGT-11] Add the tail of a head to a fenced copy, and report its new end."""
     segment = message.segment
@@ -400,6 +464,8 @@ def _discard(store: Store, segment_id: SegmentId, status: Status) -> Stepped:
     copy = store.copies.get(segment_id)
     if copy is None:
         return store, ()
+    if segment_id in store.shipments:
+        store = replace(store, shipments=store.shipments.delete(segment_id))
     return _close(store, segment_id, Copy(Span(copy.span.start), 0, status, copy.move))
 
 

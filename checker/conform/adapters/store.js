@@ -61,6 +61,11 @@ function sizeOf({ key, value, headers }) {
   return BigInt(size);
 }
 
+/** [TGT-66] Whether a tail is worth sending only once. */
+function isLarge(span) {
+  return span.records.reduce((sum, record) => sum + sizeOf(record), 0n) > 256n;
+}
+
 function endOf(span) {
   return span.start + BigInt(span.records.length);
 }
@@ -206,6 +211,7 @@ class Store {
     this.folder = folder;
     // The lead of each open copy of which this store is the primary. A crash loses them.
     this.leads = new Map();
+    this.shipments = new Map();
     this.outbox = [];
   }
 
@@ -225,7 +231,8 @@ class Store {
       case "Holds": return this.onHolds(event);
       case "Fence": return this.onFence(sender, event);
       case "SendTail": return this.onSendTail(sender, event);
-      case "Tail": return event.segment.seal ? this.onSealedTail(event) : this.onHeadTail(event);
+      case "Resend": return this.onResend(sender, event);
+      case "Tail": return this.onTail(sender, event);
       case "Remove": return this.onRemove(event);
       case "Damage": return this.dropRecords(event.segment_id, "damaged");
       case "Read": return this.onRead(sender, event);
@@ -409,12 +416,50 @@ class Store {
     });
   }
 
-  /** [TGT-10] Send a tail from a sound copy. That of a sealed segment ends exactly at the seal. */
-  onSendTail(sender, { segment, start, to }) {
+  /** [TGT-10] A tail comes from a sound copy. That of a sealed segment ends exactly at the seal. */
+  tailOf(segment, start, asker) {
     const copy = this.copyOf(segment);
     const end = segment.seal ? segment.seal.end : endOf(copy.span);
-    if (!isSound(copy) || endOf(copy.span) < end) return;
-    this.send(to, { type: "Tail", segment, span: slice(copy.span, start, end), asker: sender });
+    if (!isSound(copy) || endOf(copy.span) < end) return null;
+    return { type: "Tail", segment, span: slice(copy.span, start, end), asker, is_reminder: false };
+  }
+
+  /** [TGT-66] Send a large tail once, and after that a reminder in its place. */
+  onSendTail(sender, { segment, start, to }) {
+    const tail = this.tailOf(segment, start, sender);
+    if (!tail) return;
+    if (isLarge(tail.span)) {
+      const end = endOf(tail.span);
+      const shipped = this.shipments.get(keyOf(segment.id)) ?? { id: segment.id, to: new Map() };
+      tail.is_reminder = shipped.to.get(to)?.end === end;
+      shipped.to.set(to, { end, isReminded: tail.is_reminder });
+      this.shipments.set(keyOf(segment.id), shipped);
+      if (tail.is_reminder) tail.span = slice(tail.span, end, end);
+    }
+    this.send(to, tail);
+  }
+
+  /** [TGT-66] Send a lost tail again, once for all the reminders that were under way. */
+  onResend(sender, { segment, start, asker }) {
+    const shipment = this.shipments.get(keyOf(segment.id))?.to.get(sender);
+    if (!shipment?.isReminded) return;
+    shipment.isReminded = false;
+    const tail = this.tailOf(segment, start, asker);
+    if (tail) this.send(sender, tail);
+  }
+
+  /** [TGT-66] Ask for a tail that has not come before its reminder. Take any other. */
+  onTail(sender, tail) {
+    const { segment, span, asker } = tail;
+    const copy = this.copyOf(segment);
+    const canTake = segment.seal ? !this.folder.hasExpired(segment.id) : copy.status === "fenced";
+    if (tail.is_reminder && canTake && endOf(copy.span) < span.start) {
+      this.send(sender, { type: "Resend", segment, start: endOf(copy.span), asker });
+    } else if (segment.seal) {
+      this.onSealedTail(tail);
+    } else {
+      this.onHeadTail(tail);
+    }
   }
 
   /** [TGT-11] Level a fenced copy of a head, and report its new end. */
@@ -448,6 +493,9 @@ class Store {
   forgetExpired(last) {
     if (this.folder.hasExpired(last)) return;
     this.folder.saveExpired(last);
+    for (const [key, { id }] of this.shipments) {
+      if (this.folder.hasExpired(id)) this.shipments.delete(key);
+    }
     for (const { segment } of this.leads.values()) {
       if (this.folder.hasExpired(segment.id)) this.dismiss(segment.id);
     }
@@ -455,6 +503,7 @@ class Store {
 
   /** [TGT-14] Keep a marker for a copy that is gone, so that a late batch cannot open it again. */
   dropRecords(segmentId, status) {
+    this.shipments.delete(keyOf(segmentId));
     const copy = this.folder.copies.get(keyOf(segmentId));
     if (copy) this.save({ ...emptyCopy(segmentId, copy.span.start, status), move: copy.move });
   }

@@ -16,7 +16,7 @@ REVISIONS = (FIRST, LATEST)
 
 ADDED_CLASSES: frozenset[type] = frozenset(
     {
-        *(m.Probe, m.Present, m.PastEnd, m.Members, m.Audit, m.Audited),
+        *(m.Probe, m.Present, m.PastEnd, m.Resend, m.Members, m.Audit, m.Audited),
         *(m.AddBroker, m.RetireBroker, m.CheckHealth),
         *(m.Parts, m.LastPage, m.Health, m.NoSuchBroker, m.TooFewBrokers),
     }
@@ -25,6 +25,7 @@ ADDED_CLASSES: frozenset[type] = frozenset(
 ADDED_FIELDS: Mapping[type, tuple[str, ...]] = {
     Settings: ("grace", "healing_window", "healing_patience"),
     Log: ("omitted",),
+    m.Tail: ("is_reminder",),
     m.ListCopies: ("request",),
     m.Inventory: ("request",),
     m.Fetch: ("segment_id", "place"),

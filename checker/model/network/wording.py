@@ -253,6 +253,8 @@ def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one c
             return f"{segment_name(segment.id)} below {end}"
         case m.Fence(segment):
             return segment_name(segment.id)
+        case m.Resend(segment, start):
+            return f"{segment_name(segment.id)} from {start}"
         case m.SendTail(segment, start, to):
             return f"of {segment_name(segment.id)} from {start} to {to}"
         case m.Read(request, segment, start):
