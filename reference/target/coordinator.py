@@ -357,7 +357,9 @@ def _wanted_move(
     inventories, retired = coordinator.inventories, coordinator.membership.retired
     spared = coordinator.spared.get(topic.name, frozenset())
     reported = [inventory.disk for inventory in inventories.values()]
-    live = [disk for disk in reported if disk.broker not in suspects and disk.broker not in retired]
+    # A late inventory can be of a broker that it does not know either, after a restart.
+    in_service = coordinator.membership.in_service(coordinator.settings)
+    live = [disk for disk in reported if disk.broker in in_service and disk.broker not in suspects]
     gone = [
         disk
         for disk in segment.replicas
