@@ -164,6 +164,13 @@ def test_a_coordinator_moves_nothing_beside_a_broker_that_it_does_not_know(membe
     assert acts(node, "b1") == [Send("v1", MoveReplica(S0, 0, B1, B3))] * moves
 
 
+def test_a_coordinator_moves_nothing_to_a_broker_that_it_does_not_know():
+    """[TGT-48]"""
+    node = informed(topic(sealed(12)), {B4: report(move=1)})
+
+    assert acts(node, "b1") == []
+
+
 def given_up(node, asker, *suspects):
     """Let a coordinator ask, and return the brokers whose copies it may move."""
     ((_, view),) = node.gets(ListTopics(BOTH, frozenset(suspects)), asker)
