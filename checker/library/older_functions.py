@@ -36,7 +36,7 @@ NEW_DUTIES: Mapping[str, str] = {
     "frontend.take": "TGT-61",
     "frontend.tick": "TGT-19, TGT-64",
     "store.read": "TGT-62",
-    "store.step": "TGT-52, TGT-62",
+    "store.step": "TGT-52, TGT-62, TGT-66",
     "vnode.join": "TGT-59",
     "vnode.list_topics": "TGT-59, TGT-60",
     "vnode.serve": "TGT-26, TGT-54",

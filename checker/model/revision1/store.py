@@ -12,6 +12,7 @@ from malachi_model.reference.target.messages import (
     Replicate,
     Send,
     Sends,
+    SendTail,
     Served,
     Status,
     Stored,
@@ -30,6 +31,7 @@ from malachi_model.reference.target.store import (
     _with_copy,
     committed_end,
     count_follower,
+    send_tail,
 )
 from malachi_model.reference.target.values import Address, Segment, Span
 from malachi_model.spec.values import replace
@@ -46,6 +48,8 @@ def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Step
             return store, read(store, sender, wanted)
         case Delivery(_, Remove() as order):
             return remove(store, order)
+        case Delivery(sender, SendTail() as asked):
+            return store, send_tail(store, sender, asked)
         case Tick():
             return store, ()
         case _:
