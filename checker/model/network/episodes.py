@@ -7,6 +7,7 @@ after the other. Meanwhile a few messages are held back, and old ones arrive onc
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
+from functools import partial
 from itertools import count, product
 
 from malachi_model.checker.model.network.actions import (
@@ -131,7 +132,7 @@ class Episodes:
                 episode(last.node)
         sequels = (
             *(self._probe, self._ask, self._overtake, self.traffic.repeat_each_kind),
-            *(self._ask_around_a_write, self._ask_and_renew_heads),
+            *(partial(self._ask_around_a_write, pairs=4), self._ask_and_renew_heads),
         )
         for _ in range(dice.randint(0, 3)):
             dice.choice(sequels)()
@@ -288,8 +289,8 @@ class Episodes:
             self._tick([frontend], self._suspects())
         traffic.release(late)
 
-    def _ask_around_a_write(self) -> None:
-        """Let two equal requests overlap at one frontend, with a write between their beginnings.
+    def _ask_around_a_write(self, pairs: int = 1) -> None:
+        """Let pairs of equal requests overlap at one frontend, with a write between the two.
 
         What the first has learned by then is too old for the second, or for its own second try.
         """
@@ -299,20 +300,24 @@ class Episodes:
                 self._roll()
         kind = dice.choice(self.workload.kinds)
         # No answer depends more on the next write than that to a consumer which has caught up.
-        wanted = kind if dice.chance(0.5) else self.workload.read_of_the_end(lag=0)
+        poll = partial(self.workload.read_of_the_end, lag=0)
+        wanted = [kind if dice.chance(0.5) else poll() for _ in range(pairs)]
         frontend, earlier = dice.choice(self.layout.frontends), len(traffic.held)
-        first = self.player.truth.calls[self._send(wanted, frontend)].operation
-        traffic.flow(dice.choice((2, 2, 4, dice.randint(1, 8))))  # mostly, a reply is under way
-        traffic.hold_all()
+        firsts = []
+        for each in wanted:
+            firsts.append(self.player.truth.calls[self._send(each, frontend)].operation)
+            traffic.flow(dice.choice((2, 2, 4, dice.randint(1, 8))))  # mostly, a reply is under way
+            traffic.hold_all()
         late = traffic.held[earlier:]
         with self.traffic.mostly_calm():
             for write in dice.choice((["produce"], ["produce"], ["roll", "produce"], [kind, None])):
                 self._ask(write)
         if dice.chance(0.75) or frontend in self.network.stopped:
-            self._send(first, frontend)
+            for operation in firsts:
+                self._send(operation, frontend)
         else:
             traffic.do(Fire(frontend))
-        traffic.flow(dice.choice((1, 1, 2, 3, 4)))
+        traffic.flow(pairs - 1 + dice.choice((1, 1, 2, 3, 4)))
         traffic.release(late)
 
     def _ask_and_renew_heads(self) -> None:
