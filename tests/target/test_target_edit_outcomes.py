@@ -14,6 +14,9 @@ from bench.design_changes import PATCHES, outcome_of, patched
 from malachi_model.checker.commands.core import check_run, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.seeding import arranged
+from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.sampling import near_edit
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -141,10 +144,44 @@ def test_the_runs_near_an_edit_are_the_same_on_any_number_of_cores(record_fences
     assert any(turns for _, turns in trials)
 
 
-@pytest.mark.long_except("correct-new-message")
-@pytest.mark.parametrize("name", ["correct-new-message", "chunks-fixed"])
-def test_a_new_message_field_or_setting_needs_no_edit_of_the_checker(copy, name):
-    with patched(copy, PATCHES / f"{name}.patch"):
+def test_an_arranged_run_blames_the_roles_for_harm_alone():
+    def expects_too_much(stage):
+        stage.produce("a")
+        raise KeyError
+
+    harmful = target_defect_named("T78")
+    costly = next(it for it in TARGET_DEFECTS if it.caught_by == "no_short_absence_moves_a_segment")
+    cut_short = arranged()(expects_too_much).play_for_harm(Roles())
+
+    assert harmful.caught_by in harmful.shown_in.play_for_harm(harmful.roles).broken
+    assert not costly.shown_in.play_for_harm(costly.roles).broken
+    assert (cut_short.broken, cut_short.was_due) == (frozenset(), True)
+
+
+def test_each_arranged_run_is_played_near_an_edit(record_fences):
+    record_fences(FEWER_FENCES)
+    near = near_edit.NearEdit(protocols.TARGET.watcher(rule_edit()), 0)
+
+    played = {near.next_trial().arranged for _ in range(1_000)} - {None}
+
+    assert len(played) == len({each.shown_in for each in TARGET_DEFECTS})
+
+
+def test_each_stored_change_fits_the_rules(copy):
+    patches = sorted(PATCHES.parent.glob("*_changes/*.patch"))
+
+    assert patches
+    for patch in patches:
+        command = ["git", "apply", "-C1", "--check", patch]
+        assert subprocess.run(command, cwd=copy.root, check=False).returncode == 0, patch.name
+
+
+@pytest.mark.long_except("design_changes/correct-new-message")
+@pytest.mark.parametrize(
+    "name", ["design_changes/correct-new-message", "blind_changes/correct-settled-primary-seals"]
+)
+def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
+    with patched(copy, PATCHES.parent / f"{name}.patch"):
         done = small_check(copy, *CHECK)
 
     assert outcome_of(done)[0] == "changed", done.stderr

@@ -5,8 +5,12 @@ from collections import Counter
 import pytest
 
 from malachi_model.checker.commands.core.check_run import TARGET_RUNS
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.races import RACES
-from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.random_runs import draw_run, play_seed
+from malachi_model.checker.model.network.revisions import FIRST, has_class
+from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.branches import LISTED, all_branches_reached
@@ -54,6 +58,42 @@ def test_the_judge_of_client_histories_notices_a_record_that_is_taken_from_a_run
             line["records"] = [each for each in line["records"] if each != produce["records"][0]]
 
     assert "lost" in {anomaly.kind for anomaly in verdict_of(lines).anomalies}
+
+
+@pytest.mark.slow
+@sample_and_sweep("count", 12, 300)
+def test_a_run_of_revision_1_sends_only_what_that_revision_has(count):
+    for seed in range(count):
+        network = play_seed(seed, roles_in(FIRST), FIRST).player.network
+        sent = [getattr(each, "operation", each) for each in network.sent.values()]
+
+        assert sent
+        assert [each for each in sent if not has_class(FIRST, type(each))] == []
+
+
+@pytest.mark.slow
+def test_some_runs_take_each_disk_by_a_yes_of_health():
+    mixes = ((seed, draw_run(seed)[2]) for seed in DEFAULT_SEEDS)
+    seeds = (seed for seed, mix in mixes if mix.trusts_health and not mix.is_reckless)
+    run = next(it for it in map(play_seed, seeds) if "loss-by-health" in it.player.races.reached)
+    again, permissions = Player(run.player.network.layout), []
+
+    for played in run.player.played:
+        count, is_permitted = again.losses.count, again.losses.is_permitted
+        again.do(played.action)
+        if again.losses.count > count:
+            permissions.append(is_permitted)
+
+    assert len(permissions) > 1
+    assert all(permissions)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["T78", "T92"], ids=["a dead head", "a quiet half"])
+def test_the_default_runs_find_a_fault_of_revision_1(name):
+    roles = target_defect_named(name).roles
+
+    assert any(play_seed(seed, roles).broken for seed in DEFAULT_SEEDS)
 
 
 @pytest.mark.long
