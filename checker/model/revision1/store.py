@@ -37,7 +37,7 @@ from malachi_model.reference.target.values import Address, Segment, Span
 from malachi_model.spec.values import replace
 
 
-def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Stepped:
+def step(store: Store, event: Delivery[ToStore] | Tick | Start | Damage) -> Stepped:  # noqa: PLR0911 - one case for each change
     """Return the store after an event, and the messages that it sends."""
     match event:
         case Delivery(sender, Append() as message):
