@@ -105,6 +105,8 @@ WHOLE = {B1: report(), B2: report(), B3: report()}
 
 def informed(view, reports=None, **settings):
     """A coordinator with a view, and each disk's report of s0. None stands for no copy."""
+    if B4 in (reports or {}):
+        settings.setdefault("first_disks", (B1, B2, B3, B4))
     node = Node(coordinator.step, coordinator.Coordinator(replace(SETTINGS, **settings)))
     if view is not None:
         node.gets(View(None, view), "v1")

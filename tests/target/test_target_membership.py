@@ -166,7 +166,7 @@ def test_a_coordinator_moves_nothing_beside_a_broker_that_it_does_not_know(membe
 
 def test_a_coordinator_moves_nothing_to_a_broker_that_it_does_not_know():
     """[TGT-48]"""
-    node = informed(topic(sealed(12)), {B4: report(move=1)})
+    node = informed(topic(sealed(12)), {B4: report(move=1)}, first_disks=(B1, B2, B3))
 
     assert acts(node, "b1") == []
 
