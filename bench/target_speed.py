@@ -1,17 +1,21 @@
 """How long do the searches of the target take, beside the plain ones that they replace?
 
-    python -m bench.target_speed [--ladder | --deep] [--states 30000000]
+    python -m bench.target_speed [--release FOLDER | --ladder | --deep] [--states 30000000]
 
-Without an option, it searches the default scopes, and the 13 that were the default in 0434f99f.
+It searches the default scopes. With `--release`, a checkout of a release then searches its own.
 `--ladder` gives three uncut scopes to the covering search, and to the plain one up to `--states`.
 `--deep` searches the three largest. All runs on one core. Seconds are processor seconds, and
 include building the model; the machine code is loaded before.
 """
 
 import argparse
+import os
 import resource
+import subprocess
+import sys
 import time
 from dataclasses import replace
+from pathlib import Path
 
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
@@ -37,9 +41,20 @@ def measure(name: str, plain_states: int | None = None) -> float:
     return seconds
 
 
+def seconds_of(release: Path) -> float:
+    """Run this benchmark on the sources of another checkout."""
+    if not (release / "src/malachi_model").is_dir():
+        raise SystemExit(f"{release} is no checkout: make one with `git worktree add`")
+    variables = os.environ | {"PYTHONPATH": str(release.resolve() / "src")}
+    printed = subprocess.check_output([sys.executable, "-P", __file__], env=variables, text=True)
+    print(printed, end="")
+    return float(printed.split()[-1])
+
+
 def main() -> None:
     """Measure, and print the ratios."""
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--release", type=Path, metavar="FOLDER")
     parser.add_argument("--ladder", action="store_true")
     parser.add_argument("--deep", action="store_true")
     parser.add_argument("--states", type=int, default=30_000_000)
@@ -53,13 +68,11 @@ def main() -> None:
             share = measure(name) / measure(name, asked.states)
             print(f"  the covering search takes {share:.1%} of that time")
     else:
-        plain = [it for it in TARGET_SCOPES if not (it.is_uncut or it.name.endswith("-deep"))]
-        before = sum(measure(each.name) for each in plain)
         now = sum(measure(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK)
-        print(
-            f"the default scopes take {now:.1f} s, and the {len(plain)} plain ones {before:.1f} s"
-        )
-        print(f"that is {now / before:.2f} times as long")
+        print(f"seconds of the default scopes: {now:.1f}", flush=True)
+        if asked.release:
+            before = seconds_of(asked.release)
+            print(f"the release takes {before:.1f} s, so that is {now / before:.2f} times as long")
 
 
 if __name__ == "__main__":

@@ -114,7 +114,7 @@ class Graph:
         offers, attention = self.context(state.ghost)
         events_for = self.system.signals.events_for
         sent, sets = state.sent, list(state.sets)
-        settled_on: dict[int, tuple[Bits, Bits]] = {}
+        settled_on = self._settled_in_parent(state)
         before = None
         while sent != before:
             before = sent
@@ -135,6 +135,18 @@ class Graph:
                 sent |= sends
         state.sent, state.sets = sent, tuple(sets)
         return state
+
+    def _settled_in_parent(self, state: State) -> dict[int, tuple[Bits, Bits]]:
+        """Return the inbox and the sent messages on which each unchanged node has settled."""
+        parent, context = state.parent, self.context(state.ghost)
+        if parent is None or self.context(parent.ghost) != context:
+            return {}
+        events, events_for = parent.sent | context[0], self.system.signals.events_for
+        return {
+            place: (events & events_for[node.name], parent.sent & node.emitted)
+            for place, node in enumerate(self.nodes)
+            if state.sets[place] == parent.sets[place]
+        }
 
     def random_path(self, random: "Random", most_moves: int) -> list[State]:
         """Return the states of one run of random moves."""

@@ -174,17 +174,15 @@ class GhostClasses:
         )
 
 
-class LooseGhosts(NamedTuple):
+class LooseGhosts:
     """The same ghosts, with loose phases."""
 
-    ghosts: GhostClasses
+    def __init__(self, ghosts: GhostClasses) -> None:
+        self.ghosts = ghosts
+        self.after = ghosts.after
+        self.outlook = cache(self._outlook)
 
-    def after(self, ghost: int, note: int) -> int:
-        """Return the class after a step with a note."""
-        return self.ghosts.after(ghost, note)
-
-    def outlook(self, ghost: int) -> Outlook:
-        """Return what follows from a ghost."""
+    def _outlook(self, ghost: int) -> Outlook:
         offers, phase, rank = self.ghosts.outlook(ghost)
         assert isinstance(phase, TargetPhase)
         return Outlook(offers, phase._replace(is_loose=True), rank)
