@@ -17,6 +17,7 @@ from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
 from malachi_model.checker.conform.roles.hash_races import hash_races
 from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.races import PLAIN_RACES, RACES
+from malachi_model.checker.conform.roles.store_races import STORE_RACES
 from malachi_model.checker.conform.roles.trials import (
     Play,
     Trial,
@@ -38,7 +39,7 @@ SELECTED = Path(__file__).with_name("selected_runs.json")
 CASES = Path(__file__).with_name("counterexamples")
 """Runs in which `check` has shown a mutant to do harm. `python -m bench.survivors` adds them."""
 OWN_RACES: Mapping[str, Mapping[str, Arrangement]] = {
-    "store": {},
+    "store": STORE_RACES,
     "vnode": {**hash_races("vnode"), **VNODE_RACES},
     "coordinator": {**hash_races("coordinator"), **COORDINATOR_RACES},
     "frontend": {**hash_races("frontend"), **FRONTEND_RACES},

@@ -79,7 +79,7 @@ class Reports:
             for new in reported:
                 after = domains([*kept, new])
                 is_allowed = after >= min(before, policy.min_domains or 0)
-                if is_allowed and new != old and new.broker not in barred:
+                if is_allowed and new != old and new.broker in known and new.broker not in barred:
                     gains[old, new] = (is_lost or old.broker in absent, after)
         best = max(gains.values(), default=None)
         return [move for move, gain in gains.items() if gain == best and gain > (False, before)]

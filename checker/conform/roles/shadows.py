@@ -38,6 +38,7 @@ QUESTIONS = (
     m.Read,
     m.Locate,
     m.SendTail,
+    m.Resend,
     m.ListCopies,
     m.CheckDisk,
     m.Probe,
@@ -79,6 +80,8 @@ LATER_CLAUSES: Mapping[type, str] = {
     m.Remove: "TGT-13, TGT-14, TGT-53",
     m.Read: "TGT-15, TGT-62",
     m.Probe: "TGT-55",
+    m.SendTail: "TGT-10, TGT-66",
+    m.Resend: "TGT-66",
     m.Fetch: "TGT-21, TGT-57",
     m.ListTopics: "TGT-21, TGT-24, TGT-60",
     m.OpenSegment: "TGT-22, TGT-23, TGT-54",
@@ -255,6 +258,8 @@ class StoreShadow(Shadow[Store]):
                 return "TGT-1" if node.disk.id == store.BLANK else "TGT-2, TGT-14"
             case Tick():
                 return "TGT-6" if self.is_first_revision else "TGT-52"
+            case m.Tail(is_reminder=True):
+                return "TGT-66"
             case m.Tail(segment):
                 return "TGT-11" if segment.seal is None else "TGT-12"
             case cause:

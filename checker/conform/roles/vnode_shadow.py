@@ -1,6 +1,5 @@
 """The shadow of a vnode, which adopts the brokers and the numbers that the program chooses."""
 
-from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
@@ -126,7 +125,7 @@ class VnodeShadow(Shadow[Vnode]):
                 whole = node.entries[brief.name].topic
                 return replace(got, topic=brief) == wanted and _is_between(brief, topic, whole)
             case m.Audited() as audit, m.Audited(segments=segments) as right:
-                is_complete = Counter(audit.segments) == Counter(segments)
+                is_complete = _by_range(audit.segments) == _by_range(segments)
                 return is_complete and replace(audit, segments=segments) == right
             case _:
                 return False
@@ -186,6 +185,10 @@ class VnodeShadow(Shadow[Vnode]):
     def may_add(self, node: Vnode, send: m.Send) -> bool:
         """Whether a tick would send this message now."""
         return send in self.reference.vnode(node, Tick(0))[1]
+
+
+def _by_range(segments: Sequence[Segment]) -> list[Segment]:
+    return sorted(segments, key=lambda segment: segment.id.range_id)
 
 
 def _is_between(brief: Topic, shown: Topic, whole: Topic) -> bool:

@@ -1,0 +1,80 @@
+"""The arranged races that only the test of a store has: large tails, and their reminders."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from malachi_model.checker.conform.roles.races import races_in
+from malachi_model.checker.model.defects.target.seeding import Arrangement
+from malachi_model.checker.model.network.actions import (
+    DamageCopy,
+    Restart,
+    Stop,
+)
+from malachi_model.checker.model.network.nodes import OldTopic
+from malachi_model.checker.model.network.stage import (
+    TOPIC,
+    Stage,
+    batch,
+    either,
+    kind,
+    small_layout,
+)
+from malachi_model.reference.target.store import SMALL_TAIL_BYTES
+from malachi_model.reference.target.values import Span
+from malachi_model.spec.commands import (
+    DeleteTopic,
+)
+from malachi_model.spec.vocabulary import (
+    Broker,
+)
+
+SMALL = "v" * (SMALL_TAIL_BYTES - Span(0, batch("").records).size)
+"""The value of the largest record that makes a small tail."""
+
+
+def _lost_tails_of_a_head(stage: Stage) -> None:
+    """Tails for two followers are lost, and reminders meet short, damaged and level copies."""
+    stage.begin(batch(SMALL + "v"), "f2", lose=kind("Replicate"))
+    stage.do(Stop("f2"))
+    primary, follower, last = stage.brokers()
+    for unheard in (follower, last):
+        stage.is_cut = either(kind("Fence", to=unheard), kind("RecordSeal"))
+        stage.coordinate(2, [primary], lose=kind("Tail"))
+        stage.coordinate(2, [primary], hold=kind("Resend"), repeat=kind("Tail"))
+    stage.do(DamageCopy(last, stage.segment().id))
+    stage.release(kind("Resend"))
+    stage.release()
+
+
+def _lost_tails_of_healing(stage: Stage) -> None:
+    """Tails on both sides of the limit are lost. Their source restarts, and loses its copy."""
+    for value in (SMALL, SMALL + "v", SMALL * 4):
+        stage.produce(value)
+        stage.roll()
+        stage.do(DamageCopy(Broker("b2"), stage.segment().id))
+    late = either(kind("SendTail"), kind("Tail"), kind("Resend"))
+    stage.coordinate(3, lose=kind("Tail"))
+    stage.coordinate(1, hold=kind("Resend"))
+    stage.do(Restart("b1"))
+    stage.release()
+    stage.coordinate(2, lose=kind("Tail"))
+    stage.coordinate(2, repeat=late)
+    stage.do(DamageCopy(Broker("b1"), stage.segment().id))
+    stage.coordinate(3)
+    stage.held -= set(filter(kind("SendTail"), stage.held))
+    stage.deliver()
+    stage.ask(DeleteTopic(TOPIC))
+    stage.coordinate(3)
+    stage.release()
+
+
+_AT_AN_EDGE = (OldTopic(TOPIC, next_offset=10**18 - 1),)
+lost_tails_of_a_head = Arrangement(
+    replace(small_layout(), topics=_AT_AN_EDGE), _lost_tails_of_a_head
+)
+lost_tails_of_healing = Arrangement(
+    small_layout(brokers=2, replicas=2, healing_patience=1), _lost_tails_of_healing
+)
+
+STORE_RACES: Mapping[str, Arrangement] = races_in(globals())
+"""By name."""
