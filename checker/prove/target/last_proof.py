@@ -7,6 +7,7 @@ a class or of the proof itself, touches all obligations.
 import ast
 import builtins
 import json
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import ceil, sqrt
 from pathlib import Path
@@ -32,7 +33,7 @@ SAMPLED_PATHS = 3000
 """So many paths with wider bounds are drawn after an edit, in all."""
 MOST_TIMES = 3
 """The sample of a small obligation has at most so many times the paths of its proof."""
-NEW_PATHS, FEW_PATHS = 300, 30
+NEW_PATHS, FEW_PATHS = 500, 30
 """What a new obligation is taken to have, and any at least."""
 
 
@@ -121,10 +122,17 @@ class LastProof:
             it: max(FEW_PATHS, self._paths.get(it, NEW_PATHS))
             for it in self.running(steps) or self.touched(steps)
         }
-        total = sum(map(sqrt, paths.values()))
-        return [
-            Sample(name, min(ceil(SAMPLED_PATHS * sqrt(count) / total), MOST_TIMES * count)).name
+        # An edited function that few obligations call counts for more than one that all call.
+        calls = {name: self.calls.get(name, set()) & self.edited for name in paths}
+        callers = Counter(function for called in calls.values() for function in called)
+        weights = {
+            name: sqrt(count) * (sum(1 / callers[it] for it in calls[name]) or 1)
             for name, count in paths.items()
+        }
+        share = SAMPLED_PATHS / (sum(weights.values()) or 1)
+        return [
+            Sample(name, min(ceil(share * weights[name]), MOST_TIMES * paths[name])).name
+            for name in sorted(paths, key=lambda name: -weights[name])
         ]
 
     def new_bounded_uses(self) -> Iterator[str]:

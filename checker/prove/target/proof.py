@@ -168,9 +168,10 @@ class _Results:
         def may_be_possible() -> bool:
             return self.solver.counterexample(_facts(path), [False]) is not None
 
+        claimed = {each.condition for each in path.outcome.scene.claims}
+        self.possible |= claimed  # only a proof has to show that
         self.add(path, set())
-        claimed = sorted({each.condition.name for each in path.outcome.scene.claims})
-        sampler.note(taken, claimed, may_be_possible)
+        sampler.note(taken, sorted(each.name for each in claimed), may_be_possible)
 
     def _add_crash(self, path: CodePath[Outcome], error: Exception) -> None:
         for name in self.returns.ended_by(error)[-1:]:

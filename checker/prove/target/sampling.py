@@ -4,7 +4,8 @@ That proves nothing. But it refutes an edit that needs a second entry in a map, 
 two inputs that no case varies together. Each path still stands for all integers that take it.
 
 As in a fuzzer, most paths are earlier ones with a few other choices. Those that took a rare way
-through the edited functions come back most often. The dice have a fixed seed.
+through the edited functions come back most often, and a choice that tends to lead off that way is
+changed less often. The dice have a fixed seed.
 """
 
 import re
@@ -21,11 +22,13 @@ Choices = dict[str | Atom, int]
 FRESH = 0.1
 """The share of the paths that follow no earlier one."""
 NEAR_THE_EDIT = 0.7
-CHANGED = (0.03, 0.1, 0.25, 0.5)
+CHANGED = (0.1, 0.2, 0.4, 0.8)
 """The shares of an earlier path's choices that a later one may draw anew."""
 EQUAL = 0.7
 """How often two unknowns are equal. A step mostly ends early if two ids differ."""
 KEPT = 4
+LONG = 30
+"""A path with more choices counts as several, since it takes much longer."""
 
 
 class Sample(NamedTuple):
@@ -37,35 +40,42 @@ class Sample(NamedTuple):
     @property
     def name(self) -> str:
         """How a worker is asked for it."""
-        return f"{self.obligation} (a sample of {self.paths} wider paths)"
+        return f"{self.obligation} (up to {self.paths} wider paths)"
 
 
 def sample_named(name: str) -> Sample | None:
     """Return the sample with a name, or None if that is the name of something else."""
-    found = re.fullmatch(r"(.*) \(a sample of (\d+) wider paths\)", name)
+    found = re.fullmatch(r"(.*) \(up to (\d+) wider paths\)", name)
     return None if found is None else Sample(found[1], int(found[2]))
+
+
+class _Path(NamedTuple):
+    """The choices of a path, and the branches of edited functions that it has taken."""
+
+    choices: Choices
+    near: frozenset[str] = frozenset()
 
 
 class _Pool:
     """Earlier paths, by what they have done."""
 
     def __init__(self) -> None:
-        self.paths: dict[Hashable, list[Choices]] = {}
+        self.paths: dict[Hashable, list[_Path]] = {}
         self.seen = Counter[Hashable]()
 
     def wants(self, feature: Hashable) -> bool:
         """Whether to keep a path with a feature. The more there were, the fewer are kept."""
         return self.seen[feature].bit_count() <= 1
 
-    def note(self, feature: Hashable, choices: Choices) -> None:
+    def note(self, feature: Hashable, path: _Path) -> None:
         """Count a path with a feature, and keep it if it is wanted."""
         if self.wants(feature):
-            self.paths[feature] = [*self.paths.get(feature, ()), choices][-KEPT:]
+            self.paths[feature] = [*self.paths.get(feature, ()), path][-KEPT:]
         self.seen[feature] += 1
 
-    def draw(self, dice: Random) -> Choices:
+    def draw(self, dice: Random) -> _Path:
         """Return a path, most likely one with a rare feature."""
-        (feature,) = dice.choices([*self.paths], [1 / self.seen[it] for it in self.paths])
+        (feature,) = dice.choices([*self.paths], [self.seen[it] ** -2 for it in self.paths])
         self.seen[feature] += 1
         return dice.choice(self.paths[feature])
 
@@ -73,13 +83,16 @@ class _Pool:
 class Sampler:
     """Makes the choices of some paths, for an `Explorer`."""
 
-    def __init__(self, paths: int, edited: Collection[str] = ()) -> None:
+    def __init__(self, paths: float, edited: Collection[str] = ()) -> None:
         self._left, self._edited = paths, edited
         self._dice = Random(0)  # noqa: S311 - it has to repeat
-        self._near, self._others = _Pool(), _Pool()
-        self._earlier: Choices = {}
+        self._near, self._ways, self._others = _Pool(), _Pool(), _Pool()
+        """By an edited branch with a condition, by all edited branches, and by any one branch."""
+        self._earlier = _Path({})
         self._made: Choices = {}
         self._changed = 0.0
+        self._tries, self._successes = Counter[str | Atom](), Counter[str | Atom]()
+        """How often a choice was changed, and how often the path then got as far as before."""
 
     def option(self, name: str, count: int) -> int:
         """Return which of so many options to take."""
@@ -91,8 +104,9 @@ class Sampler:
         return bool(self._choose(atom, self._dice.random() < chance))
 
     def _choose(self, key: str | Atom, drawn: int) -> int:
-        is_new = self._dice.random() < self._changed
-        self._made[key] = drawn if is_new else self._earlier.get(key, drawn)
+        promise = (self._successes[key] + 1) / (self._tries[key] + 1)
+        is_new = self._dice.random() < self._changed * promise
+        self._made[key] = drawn if is_new else self._earlier.choices.get(key, drawn)
         return self._made[key]
 
     def note(
@@ -102,16 +116,25 @@ class Sampler:
         near = sorted(it for it in branches if it.partition(": ")[0] in self._edited)
         features: list[tuple[_Pool, Hashable]] = [(self._others, it) for it in sorted(branches)]
         features += [(self._near, (branch, it)) for branch in near for it in conditions]
+        path, earlier = _Path(self._made, frozenset(near)), self._earlier
+        if near:
+            features.append((self._ways, path.near))
+        changed = [key for key, it in self._made.items() if earlier.choices.get(key, it) != it]
+        self._tries.update(changed)
         if any(pool.wants(feature) for pool, feature in features) and not is_possible():
             return
+        if not path.near < earlier.near:
+            self._successes.update(changed)
         for pool, feature in features:
-            pool.note(feature, self._made)
+            pool.note(feature, path)
 
     def goes_on(self) -> bool:
         """Begin the next path, if one is left."""
+        self._left -= max(1, len(self._made) / LONG) ** 2
         dice = self._dice
-        pool = self._near if self._near.paths and dice.random() < NEAR_THE_EDIT else self._others
-        self._earlier = pool.draw(dice) if pool.paths and dice.random() >= FRESH else {}
+        pool = dice.choice((self._near, self._ways))
+        if not pool.paths or dice.random() >= NEAR_THE_EDIT:
+            pool = self._others
+        self._earlier = pool.draw(dice) if pool.paths and dice.random() >= FRESH else _Path({})
         self._made, self._changed = {}, dice.choice(CHANGED)
-        self._left -= 1
         return self._left > 0
