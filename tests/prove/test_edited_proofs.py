@@ -69,20 +69,20 @@ def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
 
 
 def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
-    with copy.edited(STORE, copy.with_first_line(STORE, "send_tail", "_ = asker")):
+    with copy.edited(STORE, copy.with_first_line(STORE, "locate", "_ = frontend")):
         news = news_after_edit(copy)
 
-    assert (news["verdict"], news["held"]) == ("proved", ["a store gets SendTail"])
+    assert (news["verdict"], news["held"]) == ("proved", ["a store gets Locate"])
 
 
 def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_undecided(copy):
     line = "if message.segment.id.range_id.topic == 'scratch': return ()[1:]"
-    with copy.edited(STORE, copy.with_first_line(STORE, "send_tail", line)):
+    with copy.edited(STORE, copy.with_first_line(STORE, "locate", line)):
         news = news_after_edit(copy)
 
     assert news["verdict"] == "unknown"
     assert re.search(rf"{STORE}:\d+: no path takes .*'scratch'` is true", news["lines"][1])
-    assert any("beyond the bounds: target.store.send_tail" in line for line in news["lines"])
+    assert any("beyond the bounds: target.store.locate" in line for line in news["lines"])
 
 
 def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
@@ -117,7 +117,7 @@ def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, ext
         before = copy.run("prove", "--protocol", "target", "--edited", "--runs", "2", "--jobs", "1")
         command = ["git", "apply"]
         subprocess.run(command, input=guarantee, text=True, cwd=copy.root, check=True)
-        after = copy.run("prove", "--protocol", "target", "--jobs", "1", *words)
+        after = copy.run("prove", "--protocol", "target", "--jobs", "1", "--assume-uniform", *words)
 
     assert before.returncode == Exit.BROKEN
     assert before.stdout.startswith(re.search(r"(?s)```text\n(.*?)```", GUIDE)[1])

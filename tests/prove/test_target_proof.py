@@ -21,6 +21,7 @@ from malachi_model.checker.prove.target.records import Piece, Records, Requests
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import messages
+from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from malachi_model.reference.target.values import RequestId, Span
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 from tests.support.target_edits import EDITS, LARGE, edited, seeded
@@ -174,11 +175,11 @@ def _without_the_premise(scene):
 
 
 def test_a_large_constant_that_no_unknown_was_compared_with_is_reported():
-    assert untested_constants(()) == []
+    assert untested_constants({SMALL_TAIL_BYTES}) == []
     with edited("topics", "last.seal.end, kept,", "last.seal.end, kept[-1000:],"):
-        (said,) = untested_constants(())
+        (said,) = untested_constants({SMALL_TAIL_BYTES})
         assert "topics.expire has the constant -1,000" in said
-        assert untested_constants({999}) == []
+        assert untested_constants({SMALL_TAIL_BYTES, 999}) == []
 
 
 @pytest.mark.slow

@@ -137,7 +137,8 @@ def prove_target(
             left = counted(len(every) - len(names), "obligation")
             open_points = [(REST, f"it needs the other {left} too")]
         compared = {number for each in results for number in each.get("constants", ())}
-        if _is_undecided(results) or untested_constants(compared) or (is_theorem and open_points):
+        has_new_limit = untested_constants(compared, last.called_outside(()) - last.edited)
+        if _is_undecided(results) or has_new_limit or (is_theorem and open_points):
             results += try_runs()
         elif records:
             last_proof.record(results)

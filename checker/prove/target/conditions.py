@@ -44,6 +44,7 @@ _SENT_BY_CLAUSE = {
     "Fence": "TGT-18",
     "SendTail": "TGT-19",
     "Tail": "TGT-10",
+    "Resend": "TGT-66",
     "Read": "TGT-40",
     "Locate": "TGT-39",
     "Remove": "TGT-51",

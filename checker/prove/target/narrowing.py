@@ -19,7 +19,7 @@ from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.health import Survey
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.messages import CopyReport, Entry, Handover, Inventory, Status
-from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
+from malachi_model.reference.target.store import Copy, Lead, Shipment, Store, Waiter
 from malachi_model.reference.target.values import (
     Disk,
     Log,
@@ -105,6 +105,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         messages.Replicate: {"span": Span},
         messages.Holds: {"disk": Disk, "end": int},
         messages.SendTail: {"start": int},
+        messages.Resend: {"start": int},
         messages.Tail: {"span": Span},
         messages.Read: {"start": int},
         messages.Served: {"span": Span},
@@ -168,6 +169,9 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
     },
     "Records are on their way only to followers. All of these were reminded, or none": {
         Lead: {"sent": Map[Disk, int], "reminded": frozenset[Disk]},
+    },
+    "A store remembers up to one tail: of the event's segment, for the spare": {
+        Store: {"shipments": Map[SegmentId, Map[Broker, Shipment]]},
     },
     "One more broker may have joined. b1 may be retired, and after the join the spare with it": {
         Membership: {"added": Map[Disk, vocabulary.Attributes], "retired": frozenset[Broker]},
@@ -268,7 +272,7 @@ FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
     Varies.ABSENCES: {Vnode: {"absences": Map()}, Coordinator: {"spared": Map()}},
     Varies.NEW_DISKS: {messages.ListTopics: {"new_disks": frozenset()}},
     Varies.TRANSFERS: {Coordinator: {"transfers": Map()}},
-    Varies.FLIGHTS: {Lead: {"sent": Map(), "reminded": frozenset()}},
+    Varies.FLIGHTS: {Lead: {"sent": Map(), "reminded": frozenset()}, Store: {"shipments": Map()}},
 }
 """The fields that are empty in each case that does not vary an aspect."""
 
@@ -376,7 +380,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         SURVEY_OF_B1,
         _SURVEY._replace(varies=Varies.SURVEYS, segments=1),
     ),
-    "a frontend gets Audited": _OF_A_REPORT,
+    "a frontend gets Audited": (*_OF_A_REPORT, SURVEY_OF_B1._replace(varies=Varies.SURVEYS)),
     "a frontend gets Inventory": _OF_A_REPORT,
     "a vnode gets Fetch": _OF_A_VNODE,
     "a vnode gets OpenSegment": (*_OF_AN_OPENING, Case("placement", PLACEMENT, 0)),
@@ -417,6 +421,7 @@ SAMPLED = {
     *("tokens", "position_of", "key_start", "key_end", "keyspace_size", "bits"),
     *("given_up", "decided", "value", "encoded_size", "retention_of", "membership"),
     *("survey", "batch", "omitted", "sent", "spared", "absences", "transfers", "proposals"),
+    "shipments",
 }
 """The names of what has only sample values, or varies only in some cases: see `uniformity`."""
 
@@ -434,6 +439,7 @@ UNTAKEN: Mapping[str, str] = {
     " `(report := _report(coordinator, disk, segment)) is not None` is false": (
         "It asks only about disks that have reported."
     ),
+    "target.store.ship: `isinstance(tail, Tail)` is false": "`send_tail` sends nothing else.",
     "target.messages.Health.is_healed": "It is for clients. No role calls it.",
     "target.values.Settings.__post_init__": "It only refuses settings. Its hash is checked.",
 }

@@ -29,7 +29,7 @@ from malachi_model.checker.prove.target.narrowing import Varies
 from malachi_model.checker.prove.target.records import Piece, Records, pieces_of
 from malachi_model.checker.prove.target.requests import received
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import UncoveredError, build
+from malachi_model.checker.prove.target.typed import UncoveredError, any_of_type, build
 from malachi_model.checker.support.formulas import (
     Formula,
     all_equal,
@@ -40,10 +40,10 @@ from malachi_model.checker.support.formulas import (
 )
 from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.messages import Absent, Append, Holds, Status, Stored
-from malachi_model.reference.target.store import Copy, Lead, Store, Waiter
+from malachi_model.reference.target.store import Copy, Lead, Shipment, Store, Waiter
 from malachi_model.reference.target.values import Disk, RequestId, Segment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, Sequence
 
 # What the state of a store guarantees.
 
@@ -248,6 +248,14 @@ def _any_watermarks(scene: Scene, subject: SegmentId, other: SegmentId) -> Map[R
     return marks
 
 
+def _any_shipments(scene: Scene, subject: SegmentId) -> object:
+    if scene.may("the store has sent a tail"):
+        return Map({subject: Map({scene.brokers[-1]: build(scene, Shipment, "shipment")})})
+    if scene.case.is_wide:
+        return any_of_type(scene, Map[SegmentId, Map[Broker, Shipment]], "store.shipments")
+    return Map()
+
+
 def _any_store(scene: Scene) -> Store:
     """Return a store with any copy of the event's segment, or none, and some other copies."""
     subject = listings.segment_id(scene)
@@ -271,7 +279,14 @@ def _any_store(scene: Scene) -> Store:
             scene.assume(only_an_open_primary_leads(scene.before.segment(subject), disk, copy))
             leads.insert(0, (subject, any_lead(scene, SUBJECT, copy)))
     return build(
-        scene, Store, "store", disk=disk, copies=Map(copies), leads=Map(leads), expired=marks
+        scene,
+        Store,
+        "store",
+        disk=disk,
+        copies=Map(copies),
+        leads=Map(leads),
+        expired=marks,
+        shipments=partial(_any_shipments, scene, subject),
     )
 
 

@@ -44,7 +44,7 @@ def _survey(scene: Scene, name: str) -> Survey:
         return make(disk=listings.disk_on(scene, "known", broker), copies=Map())
 
     def inventories() -> Map[Broker, Inventory]:
-        counts = (1,) if scene.case is SURVEY_OF_B1 else (0, 1, len(scene.brokers))
+        counts = (1,) if scene.case.name == SURVEY_OF_B1.name else (0, 1, len(scene.brokers))
         heard = scene.brokers[: scene.pick(f"the inventories of {name}", *counts)]
         return Map((broker, inventory(broker)) for broker in heard)
 
