@@ -123,7 +123,7 @@ def test_a_bound_counts_for_its_whole_function_but_not_for_the_other_cases_of_a_
 
 @pytest.mark.slow
 def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
-    name, sampler = "a vnode gets Joined", Sampler(90, {"target.vnode._receive"})
+    name, sampler = "a vnode gets Joined", Sampler(450, {"target.vnode._receive"})
     with edited("vnode", "if pair[0] != sender", "if sender not in vnode.handovers"):
         proof, sample = prove_obligation(name), prove_obligation(name, sampler=sampler)
 

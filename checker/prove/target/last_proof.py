@@ -33,7 +33,7 @@ SAMPLED_PATHS = 3000
 """So many paths with wider bounds are drawn after an edit, in all."""
 MOST_TIMES = 3
 """The sample of a small obligation has at most so many times the paths of its proof."""
-NEW_PATHS, FEW_PATHS = 500, 30
+NEW_PATHS, FEW_PATHS = 500, 150
 """What a new obligation is taken to have, and any at least."""
 
 

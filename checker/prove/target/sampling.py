@@ -26,6 +26,8 @@ CHANGED = (0.1, 0.2, 0.4, 0.8)
 """The shares of an earlier path's choices that a later one may draw anew."""
 EQUAL = 0.7
 """How often two unknowns are equal. A step mostly ends early if two ids differ."""
+FULL = (0.0, 0.0, 0.6)
+"""How often a path may take the last option outright, which mostly is the fullest collection."""
 KEPT = 4
 LONG = 30
 """A path with more choices counts as several, since it takes much longer."""
@@ -90,13 +92,14 @@ class Sampler:
         """By an edited branch with a condition, by all edited branches, and by any one branch."""
         self._earlier = _Path({})
         self._made: Choices = {}
-        self._changed = 0.0
+        self._changed = self._full = 0.0
         self._tries, self._successes = Counter[str | Atom](), Counter[str | Atom]()
         """How often a choice was changed, and how often the path then got as far as before."""
 
     def option(self, name: str, count: int) -> int:
         """Return which of so many options to take."""
-        return self._choose(name, self._dice.randrange(count)) % count
+        drawn = count - 1 if self._dice.random() < self._full else self._dice.randrange(count)
+        return self._choose(name, drawn) % count
 
     def prefers(self, atom: Atom) -> bool:
         """Return whether a comparison shall hold, if it can come out both ways."""
@@ -136,5 +139,5 @@ class Sampler:
         if not pool.paths or dice.random() >= NEAR_THE_EDIT:
             pool = self._others
         self._earlier = pool.draw(dice) if pool.paths and dice.random() >= FRESH else _Path({})
-        self._made, self._changed = {}, dice.choice(CHANGED)
+        self._made, self._changed, self._full = {}, dice.choice(CHANGED), dice.choice(FULL)
         return self._left > 0
