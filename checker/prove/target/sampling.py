@@ -26,15 +26,17 @@ CHANGED = (0.1, 0.2, 0.4, 0.8)
 """The shares of an earlier path's choices that a later one may draw anew."""
 EQUAL = 0.7
 """How often two unknowns are equal. A step mostly ends early if two ids differ."""
+CONSTANT = 0.25
+"""How often an unknown equals a constant. A lookup tries several, and the last needs its turn."""
 FULL = (0.0, 0.0, 0.6)
 """How often a path may take the last option outright, which mostly is the fullest collection."""
 KEPT = 4
-LONG = 30
-"""A path with more choices counts as several, since it takes much longer."""
+SHORT, USUAL = 6, 30
+"""Numbers of choices. A short path counts as a fraction of a usual one, and a long one as many."""
 
 
 class Sample(NamedTuple):
-    """So many paths of an obligation."""
+    """So many paths of an obligation, if they are of the usual length."""
 
     obligation: str
     paths: int
@@ -42,12 +44,12 @@ class Sample(NamedTuple):
     @property
     def name(self) -> str:
         """How a worker is asked for it."""
-        return f"{self.obligation} (up to {self.paths} wider paths)"
+        return f"{self.obligation} (wider bounds, {self.paths} draws)"
 
 
 def sample_named(name: str) -> Sample | None:
     """Return the sample with a name, or None if that is the name of something else."""
-    found = re.fullmatch(r"(.*) \(up to (\d+) wider paths\)", name)
+    found = re.fullmatch(r"(.*) \(wider bounds, (\d+) draws\)", name)
     return None if found is None else Sample(found[1], int(found[2]))
 
 
@@ -103,7 +105,9 @@ class Sampler:
 
     def prefers(self, atom: Atom) -> bool:
         """Return whether a comparison shall hold, if it can come out both ways."""
-        chance = EQUAL if atom.kind == "==" and len(atom.parts) > 1 else 0.5
+        chance = 0.5
+        if atom.kind == "==":
+            chance = EQUAL if len(atom.parts) > 1 else CONSTANT
         return bool(self._choose(atom, self._dice.random() < chance))
 
     def _choose(self, key: str | Atom, drawn: int) -> int:
@@ -133,7 +137,8 @@ class Sampler:
 
     def goes_on(self) -> bool:
         """Begin the next path, if one is left."""
-        self._left -= max(1, len(self._made) / LONG) ** 2
+        length = max(SHORT, len(self._made)) / USUAL
+        self._left -= max(length, length**2)
         dice = self._dice
         pool = dice.choice((self._near, self._ways))
         if not pool.paths or dice.random() >= NEAR_THE_EDIT:

@@ -250,7 +250,8 @@ def _any_watermarks(scene: Scene, subject: SegmentId, other: SegmentId) -> Map[R
 
 def _any_shipments(scene: Scene, subject: SegmentId) -> object:
     if scene.may("the store has sent a tail"):
-        return Map({subject: Map({scene.brokers[-1]: build(scene, Shipment, "shipment")})})
+        to_the_spare = Map({scene.brokers[-1]: build(scene, Shipment, "shipment")})
+        return Map[SegmentId, object]({subject: to_the_spare})
     if scene.case.is_wide:
         return any_of_type(scene, Map[SegmentId, Map[Broker, Shipment]], "store.shipments")
     return Map()
