@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from malachi_model.checker.conform.roles.races import races_in
-from malachi_model.checker.model.defects.target.seeding import Arrangement
+from malachi_model.checker.model.defects.target.arrangements import first_replicas
+from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
 from malachi_model.checker.model.network.actions import (
     DamageCopy,
     Restart,
@@ -48,7 +49,7 @@ def _lost_tails_of_a_head(stage: Stage) -> None:
 
 def _lost_tails_of_healing(stage: Stage) -> None:
     """Tails on both sides of the limit are lost. Their source restarts, and loses its copy."""
-    for value in (SMALL, SMALL + "v", SMALL * 4):
+    for value in (SMALL, SMALL + "v", SMALL * 5):
         stage.produce(value)
         stage.roll()
         stage.do(DamageCopy(Broker("b2"), stage.segment().id))
@@ -65,6 +66,21 @@ def _lost_tails_of_healing(stage: Stage) -> None:
     stage.deliver()
     stage.ask(DeleteTopic(TOPIC))
     stage.coordinate(3)
+    stage.release()
+
+
+@arranged(brokers=4, replicas=4)
+def tail_of_a_source_that_grows(stage: Stage) -> None:
+    """A source grows after its tail was lost. Its reminders meet a damaged copy."""
+    primary, _, third, last = first_replicas(stage)
+    stage.is_cut = either(kind("Replicate", to=third), kind("Replicate", to=last))
+    stage.begin(batch(SMALL * 2), "f2")
+    stage.begin(batch("b"), "f2", lose=kind("Replicate"))
+    stage.do(Stop("f2"))
+    lost = either(kind("Tail", to=third), kind("Tail", to=last))
+    stage.coordinate(2, [primary], lose=lost)
+    stage.coordinate(1, [primary], hold=lost)
+    stage.do(DamageCopy(last, stage.segment().id))
     stage.release()
 
 
