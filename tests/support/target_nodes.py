@@ -25,7 +25,21 @@ from malachi_model.spec.commands import SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor, Record
-from tests.support.target_values import B1, B2, B3, HEAD, NOW, ROOT, S0, SETTINGS, SIZE, Node, P, R
+from tests.support.target_values import (
+    B1,
+    B2,
+    B3,
+    B4,
+    HEAD,
+    NOW,
+    ROOT,
+    S0,
+    SETTINGS,
+    SIZE,
+    Node,
+    P,
+    R,
+)
 
 # A vnode.
 
