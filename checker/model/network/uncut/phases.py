@@ -67,6 +67,8 @@ class TargetPhase(NamedTuple):
     """Whether one is under way."""
     sealed: Map[SegmentId, int]
     """How many records each listed segment with a seal has."""
+    everywhere: frozenset[SegmentId]
+    """Those whose records were all in each store when the search began."""
     contested: frozenset[SegmentId]
     """The segments in which a producer or a consumer would notice a record above the seal."""
     has_spares: bool
@@ -88,13 +90,19 @@ class TargetPhase(NamedTuple):
         if isinstance(event, Levelled):
             return event.segment_id in self.heads
         arrival = event.arrival if isinstance(event, Heard) else event
-        return not isinstance(arrival, Arrival) or self._binds(arrival.sender, arrival.message)
+        if not isinstance(arrival, Arrival):
+            return True
+        sender, _, message, _ = arrival
+        return type(message).__name__ not in HARMLESS and self._binds(sender, message)
 
     def _binds(self, sender: Address, message: Message) -> bool:  # noqa: PLR0911 - one case for each kind
         is_about_a_head = subject_of(message) in self.heads
         match message:
             case Inventory():
-                return any(_offers_a_move(message, segment) for segment in self.movable)
+                return any(
+                    _offers_a_move(message, segment) and self._needs_its_copy(segment.id)
+                    for segment in self.movable
+                )
             case Fence():
                 # A roll commits itself to one head.
                 return is_about_a_head and sender in self.rolling
@@ -110,7 +118,11 @@ class TargetPhase(NamedTuple):
             case Append() | Absent() | Fenced() | Stored() | Served():
                 return is_about_a_head
             case _:
-                return type(message).__name__ not in HARMLESS
+                return True
+
+    def _needs_its_copy(self, key: SegmentId) -> bool:
+        """Whether it may do harm if a move lists a disk that has not been filled."""
+        return not self.is_loose or self.has_spares or key not in self.everywhere
 
     def essence(self, traits: frozenset[Hashable]) -> Hashable:
         """Return the traits of a node's set. Of a closed segment, keep only what can do harm."""
@@ -167,6 +179,11 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
         expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in coming),
         is_read=is_read,
         sealed=Map((segment.id, len(contents[segment.id].records)) for segment in sealed),
+        everywhere=frozenset(
+            each.id
+            for each in sealed
+            if _fewest_records(scope, each.id) >= len(contents[each.id].records)
+        ),
         contested=frozenset(
             key
             for key, span in contents.items()
@@ -175,6 +192,10 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
         has_spares=len(scope.layout.brokers) > scope.bounds.replicas,
         has_one_fault=scope.bounds.most_faults == 1,
     )
+
+
+def _fewest_records(scope: TargetScope, key: SegmentId) -> int:
+    return min(Holding.at(store, key).records for store in scope.first.truth.stores.values())
 
 
 def _undecided_batches(scope: TargetScope, calls: Mapping[RequestId, Call]) -> set[RequestId]:

@@ -179,7 +179,8 @@ class Attempt:
     def _is_reached(self, goal: Goal, state: State) -> bool:
         for replay in self._runs_to(goal, self.unreached[goal], state):
             if goal.reached(*(replay.last[name] for name in goal.reads)):
-                self._runs_to_goals.append(replay)
+                if goal.name in self.scope.bounds.goals:
+                    self._runs_to_goals.append(replay)
                 return True
         return False
 
@@ -226,7 +227,7 @@ class Attempt:
         raise UndecidedError(f"a run of {missed[0].name} that is not made of rounds")
 
     def _judge_runs(self) -> Trace | None:
-        """Judge what no state shows: on the run to each goal, and on the samples of service."""
+        """Judge what no state shows: on the runs to the listed goals, and on the samples."""
         left_out = _names_of(SAFETY).difference(self.laws)
         sample = ServiceSample(self.exact, self.replayer, left_out)
         for replay in self._runs_to_goals:
