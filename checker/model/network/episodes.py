@@ -137,7 +137,7 @@ class Episodes:
         for _ in range(dice.randint(0, 3)):
             dice.choice(sequels)()
         self._play_episodes(dice.choice((30, 100, 250)))
-        self._end_faults()
+        self._end_faults(lasting_cuts=0.5)
 
     def _play_episodes(self, steps: int) -> None:
         end = len(self.script) + steps
@@ -148,7 +148,8 @@ class Episodes:
             if self.dice.chance(0.3):
                 self._restart_all()
 
-    def _end_faults(self) -> None:
+    def _end_faults(self, lasting_cuts: float = 0.2) -> None:
+        """Demand service: in a share of the runs, with the links of a primary cut."""
         dice, mix = self.dice, self.mix
         self._restart_all()
         self.traffic.capacity = None
@@ -174,7 +175,7 @@ class Episodes:
             dice.getrandbits(32),
             mix.names,
             mix.kinds,
-            cuts_off_a_primary=dice.chance(0.2),
+            cuts_off_a_primary=dice.chance(lasting_cuts),
             limits_links=dice.chance(0.8 if "reshape" in mix.kinds else 0.1),
             demands_causes=False,
         )
