@@ -20,7 +20,7 @@ from malachi_model.reference.target.messages import (
     Status,
     View,
 )
-from malachi_model.reference.target.values import Span
+from malachi_model.reference.target.values import Disk, Span
 from malachi_model.spec.commands import SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
@@ -29,7 +29,6 @@ from tests.support.target_values import (
     B1,
     B2,
     B3,
-    B4,
     HEAD,
     NOW,
     ROOT,
@@ -119,8 +118,8 @@ WHOLE = {B1: report(), B2: report(), B3: report()}
 
 def informed(view, reports=None, **settings):
     """A coordinator with a view, and each disk's report of s0. None stands for no copy."""
-    if B4 in (reports or {}):
-        settings.setdefault("first_disks", (B1, B2, B3, B4))
+    brokers = {disk.broker for disk in (*SETTINGS.first_disks, *(reports or {}))}
+    settings.setdefault("first_disks", tuple(Disk(broker, 0) for broker in sorted(brokers)))
     node = Node(coordinator.step, coordinator.Coordinator(replace(SETTINGS, **settings)))
     if view is not None:
         node.gets(View(None, view), "v1")

@@ -147,7 +147,7 @@ def test_a_new_vnode_gets_the_membership_with_its_handover():
 
 def test_a_coordinator_drains_a_retired_broker_and_still_asks_it():
     """[TGT-46, TGT-48, TGT-59]"""
-    node = informed(topic(sealed(12)), WHOLE | {B4: report(move=1)})
+    node = informed(topic(sealed(12)), WHOLE | {B4: report(move=1)}, first_disks=(B1, B2, B3))
     node.gets(Members(REPLACED), "v1")
     node.gets(Members(JOINED), "v2")
 
