@@ -108,7 +108,7 @@ def test_no_step_reads_another_node_than_its_own():
         pytest.param(
             bounds("target-vnodes"),
             Roles(vnode=vnode_that_joins_again),
-            "no_committed_position_is_forgotten",
+            "no_record_expires_before_its_time",
             marks=pytest.mark.slow,
         ),
     ],
