@@ -15,17 +15,28 @@ from malachi_model.checker.model.network.random_runs import (
     shrink,
     with_messages_judged,
 )
+from malachi_model.checker.model.network.stage import kind
 from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage
 
 
+def run_with_a_lost_large_tail():
+    stage = Stage()
+    stage.produce("a" * SMALL_TAIL_BYTES)
+    stage.do(LoseDisk(stage.segment().primary.broker))
+    stage.coordinate(16, hold=kind("Tail"))
+    stage.coordinate(8)
+    return Run(stage.player, ())
+
+
 @pytest.mark.slow
-def test_messages_of_every_kind_keep_their_guarantees_in_random_runs():
+def test_messages_of_every_kind_keep_their_guarantees_in_runs():
     sent = set()
-    for seed in range(1, 9):
-        run = with_messages_judged(play_seed(seed))
-        assert not run.player.breaches, seed
+    for plain in (run_with_a_lost_large_tail(), *map(play_seed, range(1, 9))):
+        run = with_messages_judged(plain)
+        assert not run.player.breaches
         sent |= {type(each.message) for played in run.player.played for each in played.sent}
 
     assert {each for each in GUARANTEES if GUARANTEES[each]} <= sent
