@@ -95,6 +95,6 @@ def _names(draft: Draft) -> None:
     roots = _open(draft, 2**32 + 1, *(name for pair in real_values.TOPIC_NAMES for name in pair))
     for root, group in zip(roots, cycle(real_values.NAMES)):
         _call(draft, "produce", topic=root.topic, records=(Record(None, b"v"),))
-        positions = Map({root: Cursor(0, Offset(1))})
+        positions = Map[RangeId, Cursor]({root: Cursor(0, Offset(1))})
         _call(draft, "commit_offset", group=group, topic=root.topic, positions=positions)
     _call(draft, "metadata")

@@ -6,7 +6,7 @@ The candidates are all races, also with high offsets, the stored counterexamples
 A mutant that passes a role's fixed races is tried on them, the cheapest first. The runs that kill
 most for their cost are taken, and other random runs fill the rest of the budget. It writes
 `selected_runs.json`, and the mutants that survive, which `bench.survivors` sorts. It takes about
-five CPU minutes.
+ten CPU minutes.
 """
 
 import argparse

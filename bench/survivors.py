@@ -1,6 +1,6 @@
 """Sort the mutants that pass `conform run`: does `check` show them to do harm?
 
-    python -m bench.survivors (documented | target) [PREFIX...] [--only-runs] [--max-seconds S]
+    python -m bench.survivors (documented | target) [PREFIX...] [--runs N] [--max-seconds S]
 
 Each is made as an edit of a copy of the source. One that breaks an invariant is a gap in the test.
 For the target, its counterexample is stored as a candidate for `bench.role_runs`. A mutant in which
@@ -40,6 +40,9 @@ def surviving(protocol: str) -> list[Mutant]:
     if protocol == "documented":
         names = set(json.loads(UNCOVERED.read_text("utf-8"))["mutants"])
         return sorted((each for each in frontend_mutants() if each.name in names), key=_lot)
+    if not SURVIVORS.exists():
+        said = "no survivors are listed: run `python -m bench.role_runs` first"
+        raise SystemExit(said)
     listed = json.loads(SURVIVORS.read_text("utf-8"))
     outcomes = {name: Outcome[outcome.upper()] for name, outcome in listed.items()}
     found = (each for each in target_mutants() if each.name in outcomes)
@@ -59,7 +62,7 @@ def verdict_on(mutant: Mutant, copy: Checkout, command: Sequence[str]) -> str:
         done = copy.run(*command, "--out", str(out), "--format", "json")
     broken = broken_in(json.loads(done.stdout or "{}"))
     if not broken:
-        return f"{command[0]} finds no harm, and ends with {done.returncode}"
+        return f"{' '.join(command)} finds no harm, and ends with {done.returncode}"
     if "target" in command and (case := min(out.rglob("*.toml"), default=None)) is not None:
         CASES.mkdir(exist_ok=True)
         shutil.copy(case, CASES / f"mutant-{re.sub(r'[^A-Za-z0-9]+', '-', mutant.name)}.toml")
@@ -71,10 +74,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("protocol", choices=("documented", "target"))
     parser.add_argument("prefixes", nargs="*", metavar="PREFIX", help="of the names of mutants")
-    parser.add_argument("--only-runs", action="store_true", help="leave out the searches")
+    parser.add_argument("--runs", type=int, help="play so many random runs in the place of `check`")
     parser.add_argument("--max-seconds", type=float, default=inf, help="then begin no other")
     given = parser.parse_args()
-    command = ["simulate"] if given.only_runs else ["check", "-x"]
+    command = ["simulate", "--walks", str(given.runs)] if given.runs else ["check", "-x"]
     if given.protocol == "target":
         command += ["--protocol", "target"]
     mutants = surviving(given.protocol)
@@ -86,7 +89,9 @@ def main() -> None:
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
         for mutant in mutants:
-            is_sorted = verdicts.get(mutant.name, "").startswith((HARM, "check", command[0]))
+            is_sorted = verdicts.get(mutant.name, "").startswith(
+                (HARM, "check", f"{' '.join(command)} ")
+            )
             is_wanted = mutant.name.startswith(tuple(given.prefixes) or "")
             if is_wanted and not is_sorted and time.monotonic() < deadline:
                 verdicts[mutant.name] = verdict_on(mutant, copy, command)

@@ -62,7 +62,7 @@ def _lost_tails_of_healing(stage: Stage) -> None:
     stage.coordinate(2, repeat=late)
     stage.do(DamageCopy(Broker("b1"), stage.segment().id))
     stage.coordinate(3)
-    stage.held -= set(filter(kind("SendTail"), stage.held))
+    stage.held -= {each for each in stage.held if each.kind == "SendTail"}
     stage.deliver()
     stage.ask(DeleteTopic(TOPIC))
     stage.coordinate(3)

@@ -293,9 +293,8 @@ def blame(failure: Failure, play: Play, programs: Programs) -> Failure:
     """Return the failure of a program that fails the run alone too, or else the joint one."""
     if len(failure.roles) == 1:
         return failure
-    for role, again in product(
-        failure.roles, (partial(_replay, failure, failure.run.lines()), play)
-    ):
+    plays: tuple[Play, Play] = (partial(_replay, failure, failure.run.lines()), play)
+    for role, again in product(failure.roles, plays):
         with programs.only(role), suppress(ProgramError):
             if (found := again(programs).failure) is not None:
                 return found
