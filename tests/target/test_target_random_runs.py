@@ -47,7 +47,7 @@ def test_the_judge_of_client_histories_notices_a_record_that_is_taken_from_a_run
     lines = next(
         lines
         for seed in range(50)
-        if (verdict := verdict_of(lines := lines_of(play_seed(seed).player))).exit() is Exit.OK
+        if verdict_of(lines := lines_of(play_seed(seed).player)).exit() is Exit.OK
         and not any(line.get("skipped") for line in lines)  # a skip could explain the loss
     )
     acknowledged = {line["ok"] for line in lines if "ok" in line}
