@@ -167,13 +167,16 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
     undecided = _undecided_batches(scope, calls)
     unsealed = undecided.difference(*(contents[key].requests for key in contents.keys() - heads))
     is_read = any(isinstance(ask.operation, Consume | Commit) for ask in waiting)
+    # A closed segment can also get a late batch that the next one has acknowledged.
     racing = _undecided_batches(scope, scope.first.truth.calls)
     return TargetPhase(
         written=Map((key, len(span.records)) for key, span in facts.written.items()),
         heads=heads,
         movable=frozenset(each for each in sealed if each.moves < scope.bounds.most_moves),
         last_ends=frozenset(
-            (key, span.end) for key, span in given.items() if undecided <= {*span.requests}
+            (key, span.end)
+            for key, span in given.items()
+            if (undecided if key in heads else racing) <= {*span.requests}
         ),
         rolling=frozenset(ask.frontend for ask in waiting if isinstance(ask.operation, Roll)),
         expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in coming),
