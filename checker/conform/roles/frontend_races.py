@@ -37,6 +37,7 @@ from malachi_model.spec.vocabulary import (
     Cursor,
     Offset,
     RangeId,
+    Record,
     Sequence,
     VnodeId,
 )
@@ -403,6 +404,34 @@ def requests_that_time_out(stage: Stage) -> None:
     stage.tick("f1", hold=late)
     stage.roll(hold=late)
     stage.ask(m.Describe(TOPIC), lose=kind("View"))
+    stage.release()
+
+
+# Parts and health: TGT-61 and TGT-64.
+
+
+@arranged()
+def parts_that_are_divided_again(stage: Stage) -> None:
+    """A batch is divided by an old view, in which both halves are not yet split again."""
+    many = m.Produce(TOPIC, tuple(Record(b"%d" % key, b"a") for key in range(12)))
+    stage.ask(SplitRange(ROOT))
+    stage.ask(many)
+    for half in (LOW, HIGH):
+        stage.ask(SplitRange(half), "f2")
+    stage.ask(many, repeat=either(kind("Absent"), kind("View")))
+    stage.release()
+
+
+@arranged(brokers=4)
+def health_of_vnodes_that_disagree(stage: Stage) -> None:
+    """One vnode has missed that a broker is retired. Later its old answer follows a new one."""
+    stage.ask(ADD_VNODE)
+    stage.produce("a")
+    stage.ask(m.RetireBroker(stage.brokers()[-1]), lose=kind("Members"))
+    stage.ask(m.CheckHealth())
+    stage.begin(m.CheckHealth(), hold=kind("Audited", sender="v2"))
+    stage.tick("v1")
+    stage.tick("f1", hold=kind("Inventory"))
     stage.release()
 
 
