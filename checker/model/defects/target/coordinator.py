@@ -139,6 +139,25 @@ def move_ignores_an_unknown_rack(node: Coordinator, event: Tick) -> Stepped | No
     return misconfigured(coordinator.step, node, event, {"first_disks": disks})
 
 
+@seeded(
+    122,
+    Tick,
+    operator_runs.inventory_before_the_membership,
+    listings.records_are_kept_where_the_operator_asked,
+)
+def move_goes_to_an_unknown_broker(node: Coordinator, event: Tick) -> Stepped | None:
+    """[TGT-48] A coordinator moves a copy to a broker of which it knows only an inventory."""
+    known = [disk.broker for disk in node.membership.first_disks(node.settings)]
+    unknown = sorted(it.disk for broker, it in node.inventories.items() if broker not in known)
+    if not unknown:
+        return None
+    disks = (*node.settings.first_disks, *unknown)
+    after, sends = misconfigured(coordinator.step, node, event, {"first_disks": disks})
+    return after, tuple(
+        it for it in sends if it.to in known or not isinstance(it.message, m.ListCopies)
+    )
+
+
 # Retention and the sweep.
 
 

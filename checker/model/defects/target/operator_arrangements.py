@@ -13,8 +13,9 @@ from malachi_model.checker.model.defects.target.arrangements import (
 )
 from malachi_model.checker.model.defects.target.seeding import arranged
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
-from malachi_model.checker.model.network.stage import TOPIC, Stage, batch, kind
-from malachi_model.reference.target.messages import AddBroker, CheckHealth, RetireBroker
+from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
+from malachi_model.reference.target.messages import AddBroker, CheckHealth, RetireBroker, Roll
+from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from malachi_model.reference.target.values import Disk, Policy
 from malachi_model.spec.commands import DeleteTopic, SealTopic
 from malachi_model.spec.maps import Map
@@ -74,6 +75,27 @@ def seal_during_a_proposal(stage: Stage) -> None:
     stage.begin(batch("a"), hold=kind("Present"))
     stage.ask(SealTopic(TOPIC), "f2")
     stage.release()
+
+
+@arranged(brokers=4, racks="aabc", default_policy=Policy("rack", 3))
+def racks_miss_their_probes(stage: Stage) -> None:
+    """The only brokers of two racks miss their probes, until the vnode drops the proposal."""
+    unheard = either(kind("Probe", to="b3"), kind("Probe", to="b4"))
+    stage.begin(batch("a"), lose=unheard)
+    for _ in range(stage.network.layout.settings.patience):
+        stage.tick("v1", lose=unheard)
+
+
+# Closing a head.
+
+
+@arranged()
+def failover_loses_a_large_tail(stage: Stage) -> None:
+    """The primary dies, and a large record is lost on its way from one follower to the other."""
+    primary, _, short = first_replicas(stage)
+    stage.produce("a" * SMALL_TAIL_BYTES, lose=kind("Replicate", to=short))
+    stage.do(Stop(primary, is_final=True))
+    stage.begin(Roll(ROOT), lose=kind("Tail"))
 
 
 # Moves and the sweep.
@@ -211,6 +233,19 @@ def view_before_the_membership(stage: Stage) -> None:
     stage.tick("f1", suspects=[Broker("b3")])
     _seal_a_record(stage)
     stage.coordinate(4, suspects=[Broker("b1")], lose=kind("Members"))
+
+
+@arranged(racks="abc", newcomers=1, default_policy=Policy("rack", 3))
+def inventory_before_the_membership(stage: Stage) -> None:
+    """A restarted coordinator gets late inventories of a new broker, which shares a rack."""
+    _seal_a_record(stage)
+    stage.ask(AddBroker(ADD_BROKER.disk, Map(rack="c")))
+    question = kind("ListCopies", to=ADD_BROKER.disk.broker)
+    stage.coordinate(2, hold=question)
+    stage.do(Restart("c1"))
+    for _ in range(3):
+        stage.release(repeat=question)
+        stage.tick("c1", suspects=[Broker("b1")], lose=kind("Members"))
 
 
 # Health.

@@ -269,6 +269,14 @@ def late_tail_revives_a_copy(node: Store, event: Delivery[m.Tail]) -> Stepped:
     return replace(after, expired=node.expired), sends
 
 
+@seeded(
+    120, m.Resend, operator_runs.failover_loses_a_large_tail, service.every_valid_request_succeeds
+)
+def lost_tail_is_not_sent_again(node: Store, _event: Delivery[m.Resend]) -> Stepped:
+    """[TGT-66] A store sends a large tail only once, even if the receiver says that it is lost."""
+    return node, ()
+
+
 # Reading.
 
 

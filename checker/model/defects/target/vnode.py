@@ -312,6 +312,13 @@ def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
     return replace(after, proposals=node.proposals), sends
 
 
+@seeded(121, Tick, operator_runs.racks_miss_their_probes, service.every_valid_request_succeeds)
+def silent_broker_stays_avoided(node: Vnode, event: Tick) -> Stepped:
+    """[TGT-56] A vnode avoids a broker for ever, once it has not answered a proposal."""
+    after, sends = vnode.step(node, event)
+    return replace(after, avoided=node.avoided | after.avoided), sends
+
+
 # Brief views.
 
 
