@@ -8,7 +8,7 @@ from bench import target_costs
 from malachi_model import Cluster, Policy, RetentionPolicy, Roles
 from malachi_model.reference.target import brokers, closing, store
 from malachi_model.spec.maps import Map
-from tests.support.unguarded_roles import deliver_all, roles_with
+from tests.support.unguarded_roles import deliver_all, roles_with, ship_each_time
 
 SIZE = 30
 
@@ -31,7 +31,11 @@ def send_all_at_once(_settings, transfers, _inventories, sends):
     [
         (target_costs.backlog, 2 * SIZE, {"store.feed_followers": feed_at_each_batch}),
         (target_costs.crowd, 2 * SIZE, {"store.feed_followers": feed_at_each_batch}),
-        (target_costs.failover, SIZE, {"closing.level": level_at_each_report}),
+        (
+            target_costs.failover,
+            SIZE,
+            {"closing.level": level_at_each_report, "store.ship": ship_each_time},
+        ),
         (target_costs.healing, SIZE, {"pacing.pace": send_all_at_once}),
     ],
 )

@@ -3,9 +3,8 @@
 import pytest
 
 from malachi_model import Cluster, Roles
-from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Roll, Tail
-from tests.support.unguarded_roles import roles_with
+from tests.support.unguarded_roles import roles_with, ship_each_time
 
 VALUES = [b"first", b"x" * 1000]
 
@@ -46,10 +45,6 @@ def test_one_large_tail_arrives(is_lost):
     assert tails_with_records(cluster) == 1
     assert sum(roll.is_done for roll in rolls) == (1 if is_lost else 2)
     assert [record.value for record in cluster.consume("t")] == VALUES
-
-
-def ship_each_time(state, asker, message):
-    return state, store.send_tail(state, asker, message)
 
 
 def test_without_reminders_each_request_sends_the_tail():

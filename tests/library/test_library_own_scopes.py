@@ -26,7 +26,7 @@ def written(text):
 
 MISSED = {
     "closed": PRODUCE + 'goals.closed = ["t/r0/s0 is sealed"]',
-    "produce a b": 'requests = ["p1 asks f1 to produce a b", "p2 asks f1 to produce a"]\n'
+    "roll t/r6": 'requests = ["p1 asks f1 to roll t/r6", "p2 asks f1 to produce a"]\n'
     "must_succeed = true",
     "split t/r7": 'requests = ["p1 asks f1 to split t/r7"]',
     "split t/r8": 'requests = ["p1 asks f1 to split t/r8"]\ngoals.race = ["p1.1 waits"]',

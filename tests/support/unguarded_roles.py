@@ -3,6 +3,7 @@
 from malachi_model import Roles
 from malachi_model.checker.library.own_functions import Watch
 from malachi_model.checker.library.replacing import roles_replacing
+from malachi_model.reference.target import store
 
 
 def roles_with(functions):
@@ -14,3 +15,8 @@ def deliver_all(cluster):
     """Let all messages of a `Cluster` arrive, oldest first, and fire no timer."""
     while cluster.in_flight:
         cluster.deliver()
+
+
+def ship_each_time(state, asker, message):
+    """Stand in for `store.ship`, and send no reminders."""
+    return state, store.send_tail(state, asker, message)

@@ -96,15 +96,30 @@ def test_a_copy_has_to_be_sound_and_to_reach_its_seal(segment, held, reasons):
     assert found == [Obstacle(reason, "b3", S0) for reason in reasons]
 
 
-def test_the_check_waits_for_a_short_copy_if_nothing_else_is_in_the_way():
-    """[TGT-64]"""
+def waiting_for_a_short_copy():
     node = working_on(CheckHealth())
     node.gets(audited(sealed(12)))
-    for disk, end in ((B1, 12), (B2, 12), (B3, 11)):
-        assert node.gets(Inventory(disk, Map({S0: report(end)}), P)) == []
+    for disk in (B1, B2):
+        assert node.gets(Inventory(disk, Map({S0: report(12)}), P)) == []
+    assert node.gets(Inventory(B3, Map({S0: report(11)}), P)) == [Send("v1", Audit(P))]
+    return node
 
-    assert node.on(Tick(NOW)) == [Send("b3", ListCopies(P))]
+
+def test_the_check_waits_for_a_short_copy_if_nothing_else_is_in_the_way():
+    """[TGT-64]"""
+    node = waiting_for_a_short_copy()
+
+    assert node.on(Tick(NOW)) == [Send("b3", ListCopies(P)), Send("v1", Audit(P))]
     assert node.gets(Inventory(B3, Map({S0: report()}), P)) == told(Health(()))
+
+
+def test_the_wait_ends_if_the_segment_has_expired_but_not_if_its_topic_has_moved():
+    """[TGT-64]"""
+    node, head = waiting_for_a_short_copy(), after(sealed(12))
+
+    assert node.ignores(audited(sealed(12), head))
+    assert node.ignores(audited())
+    assert node.gets(audited(head)) == told(Health(()))
 
 
 def test_a_lost_disk_is_an_obstacle_while_a_vnode_lists_it_or_could():

@@ -36,13 +36,14 @@ def test_a_replica_set_does_not_shrink_to_the_one_broker_that_is_up(stage, repai
     stage.tick("f1")
 
     assert stage.produce("a") == Unavailable()
-    assert sorted(stage.brokers()) == ["b1", "b2", "b3"]
+    assert stage.truth.log(ROOT).segments == ()
 
     stage.do(Restart("b2"))
     stage.do(Restart("b3"))
     if repairs:
         stage.coordinate()
     assert isinstance(stage.produce("b"), Placement)
+    assert sorted(stage.brokers()) == ["b1", "b2", "b3"]
     stage.do(Stop("b1"))
     assert stage.values("f2")[-1] == "b"
 
@@ -61,6 +62,7 @@ def test_a_produce_during_another_frontends_roll_lands_in_a_listed_segment(stage
 
 
 def test_a_commit_through_a_stale_ring_reaches_the_new_vnode(stage):
+    stage.produce("a")
     assert stage.ask(AddVnode("v2"), "f2") == Ok()
 
     assert stage.ask(Commit("g", ROOT, Cursor(0, 1))) == Ok()

@@ -82,7 +82,7 @@ def test_the_small_scopes_of_the_target_are_compared_only_if_a_role_has_changed(
     names = target_scopes_for(["reference/rolling.py", "reference/target/store.py"])
 
     assert "target-blank" in names
-    assert "target-failover" not in names
+    assert "target-retry" not in names
     assert target_scopes_for(["reference/store.py"]) == []
 
 
