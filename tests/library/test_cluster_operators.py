@@ -100,8 +100,15 @@ def test_a_dead_broker_without_copies_is_an_obstacle_until_it_is_retired():
     cluster = Cluster(brokers=4)
     cluster.stop("b2")
     assert cluster.health().obstacles == (Obstacle(Reason.SILENT, "b2"),)
+    assert not cluster.health()
     cluster.retire_broker("b2")
-    assert cluster.health().is_healed
+    assert cluster.health()
+
+
+def test_an_error_names_only_a_few_keys_of_a_batch():
+    records = [Record(b"%d" % number, b"") for number in range(1000)]
+    with pytest.raises(RequestError, match="key 5 and 994 other keys: no_such_topic"):
+        Cluster().produce_batch("t", records)
 
 
 def test_health_says_no_until_each_vnode_knows_of_a_new_disk():

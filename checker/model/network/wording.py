@@ -51,6 +51,8 @@ MOST_OBSTACLES = 3
 """How many of the things that healing waits for are named in one line."""
 
 # Values.
+MOST_KEYS = 6
+"""How many keys of a batch are named."""
 
 
 def value_text(value: object) -> str:
@@ -94,8 +96,11 @@ def _span(span: Span) -> str:
 
 def _keys(records: Sequence[Record]) -> str:
     keys = dict.fromkeys(each.key for each in records if each.key is not None)
-    texts = (key.decode(errors="backslashreplace") for key in keys)
-    return "".join(f", key {text}" if text else ", empty key" for text in texts)
+    texts = (key.decode(errors="backslashreplace") for key in list(keys)[:MOST_KEYS])
+    shown = "".join(f", key {text}" if text else ", empty key" for text in texts)
+    if len(keys) <= MOST_KEYS:
+        return shown
+    return f"{shown} and {counted(len(keys) - MOST_KEYS, 'other key')}"
 
 
 def _names(names: Iterable[str]) -> str:
