@@ -19,7 +19,10 @@ class _Excerpt:
     def _refuse(self, *_: object) -> NoReturn:
         raise ReadsMoreError
 
-    __getattr__ = __getitem__ = __iter__ = __len__ = __contains__ = _refuse
+    def __getitem__(self, _index: object) -> object:
+        self._refuse()
+
+    __getattr__ = __iter__ = __len__ = __contains__ = _refuse
 
 
 @dataclass(frozen=True)

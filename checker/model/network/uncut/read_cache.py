@@ -35,7 +35,7 @@ class StandIn:
         raise ReadsMoreError
 
     __eq__ = __hash__ = __repr__ = _refuse
-    __class__ = property(_refuse)  # type: ignore[assignment]  # `isinstance` and `match` ask for it
+    __class__ = property(_refuse)  # `isinstance` and `match` ask for it
 
 
 @dataclass(slots=True)
@@ -68,7 +68,8 @@ class ReadCache(Generic[Result]):
         self, key: Hashable, stand_ins: Sequence[StandIn], function: Callable[[], Result]
     ) -> Result | None:
         """Call the function, which reads these stand-ins. Return None if it needs real values."""
-        self.reads = reads = {}
+        reads: dict[tuple[int, str], Hashable] = {}
+        self.reads = reads
         try:
             result = function()
         except ReadsMoreError:
