@@ -13,7 +13,7 @@ from malachi_model.checker.model.defects.target.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import Ask, Restart, Stop
+from malachi_model.checker.model.network.actions import Ask, DamageCopy, LoseDisk, Restart, Stop
 from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
 from malachi_model.checker.model.network.stage import (
     ROOT,
@@ -433,6 +433,31 @@ def health_of_vnodes_that_disagree(stage: Stage) -> None:
     stage.tick("v1")
     stage.tick("f1", hold=kind("Inventory"))
     stage.release()
+
+
+@arranged()
+def health_after_each_loss(stage: Stage) -> None:
+    """A copy is damaged, and a disk is lost: each of a head, and of a sealed segment."""
+    for is_sealed in (False, True):
+        for is_whole_disk in (False, True):
+            stage.produce("a")
+            if is_sealed:
+                stage.roll()
+            follower = stage.brokers()[-1]
+            stage.do(
+                LoseDisk(follower) if is_whole_disk else DamageCopy(follower, stage.segment().id)
+            )
+            stage.ask(m.CheckHealth())
+            stage.coordinate(8)
+
+
+@arranged()
+def batches_with_equal_records(stage: Stage) -> None:
+    """A batch has each record twice. It is sent twice, before a split and after it."""
+    twins = m.Produce(TOPIC, tuple(Record(b"%d" % key, b"a") for key in range(6)) * 2)
+    stage.ask(twins)
+    stage.ask(SplitRange(ROOT))
+    stage.ask(twins)
 
 
 FRONTEND_RACES: Mapping[str, Arrangement] = races_in(globals())
