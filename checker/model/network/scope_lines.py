@@ -42,6 +42,7 @@ from malachi_model.reference.target.messages import (
 from malachi_model.reference.target.values import Address, Disk, Policy, RequestId, Settings
 from malachi_model.reference.vnodes import RING_BITS
 from malachi_model.spec.commands import (
+    BindTopicPolicy,
     CreateTopic,
     DeleteTopic,
     MergeRanges,
@@ -56,6 +57,7 @@ from malachi_model.spec.vocabulary import (
     Cursor,
     Group,
     Offset,
+    PolicyName,
     RangeId,
     Record,
     SegmentId,
@@ -68,7 +70,7 @@ TOPIC, BITS = TopicName("t"), 2
 """The one topic of a scope. The key `b` lies in its lower half, and `a` in the upper."""
 GROUP = Group("g")
 PAGE = 10
-"""How many records a consumer asks for."""
+"""How many records a consumer asks for, unless its line says otherwise."""
 KINDS = frozenset(kind.__name__ for kind in get_args(Message))
 
 
@@ -183,6 +185,10 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
         case ["produce", *keys] if keys:
             value = request_name(request).encode()
             return Produce(TOPIC, tuple(Record(key.encode(), value) for key in keys))
+        case ["consume", *rest, "up", "to", most] if "up" not in rest:
+            consume = _operation(line, ["consume", *rest], request, brokers)
+            assert isinstance(consume, Consume)
+            return Consume(consume.range_id, consume.cursor, *_numbers(line, most, "0"))
         case ["consume", name]:
             return Consume(range_id(line, name), START, PAGE)
         case ["consume", name, "from", cursor]:
@@ -203,6 +209,10 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
             return SealTopic(TOPIC)
         case ["delete", "t"]:
             return DeleteTopic(TOPIC)
+        case ["bind", "t", "to", policy]:
+            return BindTopicPolicy(TOPIC, PolicyName(policy))
+        case ["unbind", "t"]:
+            return BindTopicPolicy(TOPIC, None)
         case ["describe", "t"]:
             return Describe(TOPIC)
         case ["add", name] if re.fullmatch("b[0-9]+", name):
@@ -218,10 +228,10 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
         case _:
             raise LineError(
                 line,
-                "has no operation: write `produce KEY...`, `consume t/r0 [from 0:1]`, `commit 0:1"
-                " in t/r0`, `get the position in t/r0`, `roll t/r0`, `split t/r0`, `merge t/r1 and"
-                " t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `add v2`, `add b4`,"
-                " `retire b1` or `check the health`",
+                "has no operation: write `produce KEY...`, `consume t/r0 [from 0:1] [up to 2]`,"
+                " `commit 0:1 in t/r0`, `get the position in t/r0`, `roll t/r0`, `split t/r0`,"
+                " `merge t/r1 and t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `bind t"
+                " to POLICY`, `unbind t`, `add v2`, `add b4`, `retire b1` or `check the health`",
             )
 
 
