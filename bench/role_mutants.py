@@ -10,19 +10,17 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from functools import cached_property
-from importlib import import_module
-from operator import attrgetter
 from pathlib import Path
-from textwrap import dedent
 from types import CodeType, FrameType
 from typing import Any
 
+from bench.mutant_watch import function_of, mutated_code
 from malachi_model.checker.conform.roles.programs import Programs, role_of
 from malachi_model.checker.conform.roles.trials import Play
 from malachi_model.checker.model.network.nodes import Event, Node, Roles, crashed, with_blank_disk
 from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.checker.model.network.steps import Step
-from malachi_model.checker.tools.mutants.mutants import Mutant, changed_function, mutants_of
+from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes, modules_in
 from malachi_model.reference import target
 from malachi_model.reference.target.events import Start
@@ -154,7 +152,7 @@ class Outcome(IntEnum):
 
 def _first_line(mutant: Mutant) -> int:
     """Return a line that runs whenever a mutant does: its own, unless that has only a bracket."""
-    code = _function_of(mutant).__code__
+    code = function_of(mutant).__code__
     return max(line for line in _lines_of(code) if line <= mutant.line)
 
 
@@ -165,12 +163,6 @@ def _lines_of(code: CodeType) -> Iterator[int]:
             yield from _lines_of(inner)
 
 
-def _function_of(mutant: Mutant) -> Any:  # noqa: ANN401 - any function
-    module = import_module(f"{target.__name__}.{mutant.page.name}")
-    found = attrgetter(mutant.name.split(":")[1])(module)
-    return found.fget if isinstance(found, property) else found
-
-
 class MutatedRole:
     """A role with one mutant. The reference has the mutant only while this role takes a step."""
 
@@ -179,16 +171,13 @@ class MutatedRole:
         self.mutant, self.role = mutant, role
         self.outcome = Outcome.UNREACHED
         self.place = (str(mutant.page.path), _first_line(mutant))
-        self._function = _function_of(mutant)
+        self._function = function_of(mutant)
         self._step = getattr(Roles(), role)
         self._steps_left = 0
 
     @cached_property
     def _code(self) -> CodeType:
-        assert self.mutant.function is not None
-        source = dedent(changed_function(self.mutant.page, self.mutant.function, self.mutant.edit))
-        defined = compile(source, self.mutant.page.path, "exec").co_consts
-        return [each for each in defined if isinstance(each, CodeType)][-1]
+        return mutated_code(self.mutant)
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
         """Take a step with the mutant."""
@@ -199,6 +188,13 @@ class MutatedRole:
             self._function.__code__ = right
         return after, sends
 
+    def fails(self, play: Play) -> bool:
+        """Whether a run fails this mutant."""
+        try:
+            return play(InMemory([self.role], self.step)).failure is not None
+        except Exception:  # noqa: BLE001 - a program that crashes or is ill-typed fails too
+            return True
+
     def killer_among(self, runs: Iterable[Recording]) -> Recording | None:
         """Return the first run that fails this mutant, if it comes soon enough."""
         self._steps_left, plays = MOST_STEPS, 0
@@ -207,7 +203,7 @@ class MutatedRole:
                 if not self._sends_otherwise(run):
                     continue
                 self.outcome = Outcome.PASSES_WITH_OTHER_MESSAGES
-                is_killed = run.play(InMemory([self.role], self.step)).failure is not None
+                is_killed = self.fails(run.play)
             except Exception:  # noqa: BLE001 - a program that crashes or is ill-typed fails too
                 is_killed = True
             if is_killed:

@@ -1,104 +1,84 @@
-"""Sort the mutants that pass `conform run`: does `check` show them to do harm?
+"""Sort the mutants that pass `conform run`: do the random runs of `check` show them to do harm?
 
-    python -m bench.survivors (documented | target) [PREFIX...] [--runs N] [--max-seconds S]
+    python -m bench.survivors (documented | target) [PREFIX...] [--runs N]
 
-Each is made as an edit of a copy of the source. One that breaks an invariant is a gap in the test.
-For the target, its counterexample is stored as a candidate for `bench.role_runs`. A mutant in which
-nothing is found may still do harm.
+Each seed is played on the true rules, and again with each mutant that would change a call in it.
+A mutant that breaks an invariant is a gap in the test. Its shrunk run joins the default runs, if
+the mutant fails it there. A mutant in which nothing is found may still do harm.
 
-The verdicts are kept in `sorted_survivors.json`, and a later call goes on with the others, in a
-fixed random order. Mutants of the target that send other messages come first.
+The verdicts go to `sorted_survivors.json`. Run this after `bench.selected_walks` and after
+`bench.role_runs`, which choose the default runs anew.
 """
 
 import argparse
 import json
-import re
-import shutil
-import time
 from collections import Counter
-from collections.abc import Sequence
-from hashlib import sha256
-from math import inf
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from bench.blind_defects import broken_in
-from bench.checkouts import ROOT, Checkout
-from bench.role_mutants import Outcome, target_mutants
-from bench.role_runs import SURVIVORS, update
-from bench.selected_walks import UNCOVERED
-from bench.walk_mutants import frontend_mutants
-from malachi_model.checker.conform.roles.default_runs import CASES
+from bench.mutant_watch import MutantWatch, function_of, mutated_code, with_code
+from bench.role_runs import update
+from bench.survivor_gaps import DocumentedGaps, Gaps, TargetGaps
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.tools.mutants.mutants import Mutant
 
 SORTED = Path(__file__).with_name("sorted_survivors.json")
-HARM = "harm"
+RUNS = 500
+MOST_PLAYS = 30
+"""A mutant is given up after so many runs in which it changes a call."""
+MOST_BREACHES = 3
+"""So many failing runs of a mutant are tried as tests."""
 
 
-def surviving(protocol: str) -> list[Mutant]:
-    """Return the listed survivors that today's source still has."""
-    if protocol == "documented":
-        names = set(json.loads(UNCOVERED.read_text("utf-8"))["mutants"])
-        return sorted((each for each in frontend_mutants() if each.name in names), key=_lot)
-    if not SURVIVORS.exists():
-        said = "no survivors are listed: run `python -m bench.role_runs` first"
-        raise SystemExit(said)
-    listed = json.loads(SURVIVORS.read_text("utf-8"))
-    outcomes = {name: Outcome[outcome.upper()] for name, outcome in listed.items()}
-    found = (each for each in target_mutants() if each.name in outcomes)
-    return sorted(found, key=lambda each: (-outcomes[each.name], _lot(each)))
+def verdicts(gaps: Gaps, mutants: Sequence[Mutant], seeds: range) -> Iterator[tuple[str, str]]:
+    """Yield the name of each mutant with its verdict, and close the gaps on the way."""
+    watch, left = MutantWatch(mutants), {each.name: each for each in mutants}
+    plays, breaches = Counter[str](), Counter[str]()
+    found = dict.fromkeys(left, f"changes no call: in {len(seeds)} runs")
+    for seed in seeds:
+        for name in watch.differing_in(partial(gaps.broken_in, seed), left):
+            plays[name] += 1
+            is_closed = False
+            if breach := _breach_in(gaps, left[name], seed):
+                breaches[name] += 1
+                is_closed = gaps.close(left[name], seed)
+                kind = "breaks a run, and now fails" if is_closed else "breaks a run, and passes"
+                found[name] = f"{kind}: {breach}, seed {seed}"
+            elif not breaches[name]:
+                found[name] = f"breaks nothing: in {plays[name]} runs in which it changes a call"
+            if is_closed or plays[name] == MOST_PLAYS or breaches[name] == MOST_BREACHES:
+                del left[name]
+                yield name, found.pop(name)
+    yield from found.items()
 
 
-def _lot(mutant: Mutant) -> bytes:
-    return sha256(mutant.name.encode()).digest()
-
-
-def verdict_on(mutant: Mutant, copy: Checkout, command: Sequence[str]) -> str:
-    """Run a command on a copy with the mutant, and store a counterexample of the target."""
-    out = copy.root / "counterexamples"
-    shutil.rmtree(out, ignore_errors=True)
-    file = str(mutant.page.path.resolve().relative_to(ROOT))
-    with copy.edited(file, mutant.source):
-        done = copy.run(*command, "--out", str(out), "--format", "json")
-    broken = broken_in(json.loads(done.stdout or "{}"))
-    if not broken:
-        return f"{' '.join(command)} finds no harm, and ends with {done.returncode}"
-    if "target" in command and (case := min(out.rglob("*.toml"), default=None)) is not None:
-        CASES.mkdir(exist_ok=True)
-        shutil.copy(case, CASES / f"mutant-{re.sub(r'[^A-Za-z0-9]+', '-', mutant.name)}.toml")
-    return f"{HARM}: {broken}"
+def _breach_in(gaps: Gaps, mutant: Mutant, seed: int) -> str | None:
+    with with_code(function_of(mutant), mutated_code(mutant)):
+        try:
+            return min(gaps.broken_in(seed), default=None)
+        except Exception:  # noqa: BLE001 - whatever the mutant raises
+            return "a rule raises"
 
 
 def main() -> None:
-    """Sort the survivors that have no verdict yet, and count all verdicts."""
+    """Sort the survivors, and count the verdicts."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("protocol", choices=("documented", "target"))
     parser.add_argument("prefixes", nargs="*", metavar="PREFIX", help="of the names of mutants")
-    parser.add_argument("--runs", type=int, help="play so many random runs in the place of `check`")
-    parser.add_argument("--max-seconds", type=float, default=inf, help="then begin no other")
+    parser.add_argument("--runs", type=int, default=RUNS, help="how many seeds are played")
     given = parser.parse_args()
-    command = ["simulate", "--walks", str(given.runs)] if given.runs else ["check", "-x"]
-    if given.protocol == "target":
-        command += ["--protocol", "target"]
-    mutants = surviving(given.protocol)
-    stored = (
-        json.loads(SORTED.read_text("utf-8")).get(given.protocol, {}) if SORTED.exists() else {}
-    )
-    verdicts = {each.name: stored[each.name] for each in mutants if each.name in stored}
-    deadline = time.monotonic() + given.max_seconds
-    with TemporaryDirectory() as folder:
-        copy = Checkout(Path(folder))
-        for mutant in mutants:
-            is_sorted = verdicts.get(mutant.name, "").startswith(
-                (HARM, "check", f"{' '.join(command)} ")
-            )
-            is_wanted = mutant.name.startswith(tuple(given.prefixes) or "")
-            if is_wanted and not is_sorted and time.monotonic() < deadline:
-                verdicts[mutant.name] = verdict_on(mutant, copy, command)
-                update(SORTED, given.protocol, verdicts)
-                print(f"{mutant.name}: {verdicts[mutant.name]}\n  {mutant.change}", flush=True)
-    kinds = Counter(verdicts.get(each.name, "not sorted").partition(":")[0] for each in mutants)
-    for kind, count in kinds.most_common():
+    gaps = DocumentedGaps() if given.protocol == "documented" else TargetGaps()
+    mutants = [it for it in gaps.survivors() if it.name.startswith(tuple(given.prefixes) or "")]
+    if not mutants:
+        parser.error("no such mutant survives")
+    stored = json.loads(SORTED.read_text("utf-8"))[given.protocol] if given.prefixes else {}
+    with infrequent_gc():
+        for name, verdict in verdicts(gaps, mutants, range(given.runs)):
+            stored[name] = verdict
+            update(SORTED, given.protocol, dict(sorted(stored.items())))
+            print(f"{name}: {verdict}", flush=True)
+    for kind, count in Counter(each.partition(":")[0] for each in stored.values()).most_common():
         print(f"{count:5} {kind}")
 
 

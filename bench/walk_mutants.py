@@ -18,6 +18,7 @@ from types import CodeType
 from typing import Any, NoReturn
 
 from bench.conditions import OF_FRONTEND, module_named
+from bench.mutant_watch import mutated_code
 from bench.walk_draft import Draft, MadeCall
 from malachi_model import reference
 from malachi_model.checker.conform.channel import InProcess
@@ -28,7 +29,7 @@ from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.conform.ways import run_on_reference
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.tools.mutants.mutants import Mutant, changed_function, mutants_of
+from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes
 from malachi_model.checker.tools.mutants.patches import REFERENCE
 from malachi_model.reference.frontend import Frontend
@@ -79,12 +80,10 @@ def code_of(mutant: Mutant) -> CodeType | None:
     """Return the code of a mutated function; None for a constant, or if it does not compile."""
     if mutant.function is None:
         return None
-    source = changed_function(mutant.page, mutant.function, mutant.edit)
     try:
-        defined = compile(source, mutant.page.path, "exec").co_consts
+        return mutated_code(mutant)
     except SyntaxError:
         return None
-    return [each for each in defined if isinstance(each, CodeType)][-1]
 
 
 def _give_up(*_: object) -> NoReturn:

@@ -33,16 +33,20 @@ def cluster_scenarios(runs: int) -> Iterator[Scenario]:
         script = script_of(ClusterSampler(frozenset()).play(seed))
         scopes[naming.name_of_run(script, ())] = "a random run of the cluster"
     for name, about in scopes.items():
-        model = naming.model_of_scope(name)
-        walked = simulate(model, walks=1)
-        trace = walked.trace or trace_of_moves(model, walked.longest, NO_LAW)
         try:
-            case = transcript_of(model, trace, "opening").as_case(Heading("opening", about))
+            yield scenario_of_scope(name, about)
         except RecordingError as error:
             print(f"left out: {about}: {error}")
-        else:
-            scenario = realistic_scenario(scenario_of_case("opening", case))
-            yield replace(scenario, steps=tuple(filter(_is_on_the_wire, scenario.steps)))
+
+
+def scenario_of_scope(name: str, about: str) -> Scenario:
+    """Return the calls of one path through a scope. Raises RecordingError."""
+    model = naming.model_of_scope(name)
+    walked = simulate(model, walks=1)
+    trace = walked.trace or trace_of_moves(model, walked.longest, NO_LAW)
+    case = transcript_of(model, trace, "opening").as_case(Heading("opening", about))
+    scenario = realistic_scenario(scenario_of_case("opening", case))
+    return replace(scenario, steps=tuple(filter(_is_on_the_wire, scenario.steps)))
 
 
 def _is_on_the_wire(step: Step) -> bool:

@@ -1,0 +1,151 @@
+"""Turns the random run in which a surviving mutant does harm into a default test."""
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Protocol
+
+from bench.checkouts import ROOT
+from bench.mutant_watch import function_of, mutated_code, with_code
+from bench.role_mutants import ROLES, InMemory, MutatedRole, target_mutants
+from bench.role_runs import SURVIVORS, update
+from bench.selected_walks import UNCOVERED, Builder, closing_steps, without_reads_below_a_copy
+from bench.walk_mutants import MutatedFrontend, frontend_mutants
+from bench.walk_openings import openings_of, scenario_of_scope
+from malachi_model.checker.conform.roles.default_runs import CASES, SELECTED, plays_named
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.selected_walks import (
+    FILE,
+    PREFIX,
+    decode_walk,
+    encode_walk,
+    selected_walk_names,
+)
+from malachi_model.checker.model.cases.transcripts import RecordingError
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.random_runs import play_seed, shrink
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
+from malachi_model.checker.model.sampling.shrinking import script_of
+from malachi_model.checker.model.scopes.naming import name_of_run
+from malachi_model.checker.report.target_runs import save_run
+from malachi_model.checker.tools.mutants.mutants import Mutant
+
+
+class Gaps(Protocol):
+    """The surviving mutants of one protocol, its random runs, and its default tests."""
+
+    def survivors(self) -> list[Mutant]:
+        """Return the listed survivors that today's source still has."""
+
+    def broken_in(self, seed: int) -> frozenset[str]:
+        """Return the invariants that the run of a seed breaks. Raises ModelError."""
+
+    def close(self, mutant: Mutant, seed: int) -> bool:
+        """Make a default test of a mutant's failing run. Return whether that kills it."""
+
+
+class DocumentedGaps:
+    """Those of the documented frontend. A new test is a selected walk."""
+
+    def __init__(self) -> None:
+        self._sampler = ClusterSampler(frozenset())
+        self._listed: list[str] = json.loads(UNCOVERED.read_text("utf-8"))["mutants"]
+        self._shipped = len(selected_walk_names())
+        self._added: list[Scenario] = []
+
+    def survivors(self) -> list[Mutant]:
+        """See `Gaps`."""
+        return [each for each in frontend_mutants() if each.name in self._listed]
+
+    def broken_in(self, seed: int) -> frozenset[str]:
+        """See `Gaps`."""
+        return self._sampler.new_violations(self._sampler.play(seed))
+
+    def close(self, mutant: Mutant, seed: int) -> bool:
+        """See `Gaps`."""
+        frontend = MutatedFrontend(mutant)
+        if not any(map(frontend.fails, self._added)):
+            walk = next(filter(frontend.fails, self._walks(mutant, seed)), None)
+            if walk is None:
+                return False
+            self._added.append(walk)
+            with (ROOT / "checker/conform" / FILE).open("a", encoding="utf-8") as file:
+                for line in encode_walk(walk):
+                    print(json.dumps(line, separators=(",", ":")), file=file)
+        self._listed.remove(mutant.name)
+        update(UNCOVERED, "mutants", self._listed)
+        return True
+
+    def _walks(self, mutant: Mutant, seed: int) -> Iterator[Scenario]:
+        """Yield the failing run as each of its frontends sees it."""
+        about = f"calls from a run that the mutant {mutant.name} breaks"
+        try:
+            run = self._calls_in(mutant, seed, about)
+        except RecordingError:
+            return
+        name, replay = f"{PREFIX}{self._shipped + len(self._added) + 1}", Builder([]).replay
+        for seen in openings_of(run, replay):
+            walk = replace(seen, id=name, steps=(*seen.steps, *closing_steps(replay(seen))))
+            yield decode_walk(encode_walk(without_reads_below_a_copy(walk)))
+
+    def _calls_in(self, mutant: Mutant, seed: int, about: str) -> Scenario:
+        try:
+            # Only a run that fails in the final audit has the calls of that audit.
+            with with_code(function_of(mutant), mutated_code(mutant)):
+                return scenario_of_scope(name_of_run(self._sampler.shrink_run(seed), ()), about)
+        except Exception:  # noqa: BLE001 - whatever the mutant raises
+            return scenario_of_scope(name_of_run(script_of(self._sampler.play(seed)), ()), about)
+
+
+class TargetGaps:
+    """Those of the target's roles. A new test is a stored counterexample."""
+
+    def __init__(self) -> None:
+        self._listed: dict[str, str] = json.loads(SURVIVORS.read_text("utf-8"))
+        self._added: list[tuple[str, str]] = []
+        """Each is a role and the name of a run."""
+
+    def survivors(self) -> list[Mutant]:
+        """See `Gaps`."""
+        return [each for each in target_mutants() if each.name in self._listed]
+
+    def broken_in(self, seed: int) -> frozenset[str]:
+        """See `Gaps`."""
+        return play_seed(seed).broken
+
+    def close(self, mutant: Mutant, seed: int) -> bool:
+        """See `Gaps`."""
+        if not any(_kills(mutant, *each) for each in self._added):
+            name = _stored_run(mutant, seed)
+            roles = [role for role in ROLES if _kills(mutant, role, name)]
+            if not roles:
+                (CASES / f"{name}.toml").unlink()
+                return False
+            for role in roles:
+                self._added.append((role, name))
+                update(SELECTED, role, [*json.loads(SELECTED.read_text("utf-8"))[role], name])
+        del self._listed[mutant.name]
+        SURVIVORS.write_text(json.dumps(self._listed, indent=1) + "\n", "utf-8")
+        return True
+
+
+def _stored_run(mutant: Mutant, seed: int) -> str:
+    """Store the run that a mutant breaks, and return its name."""
+    try:
+        with with_code(function_of(mutant), mutated_code(mutant)):
+            run = shrink(play_seed(seed))
+    except Exception:  # noqa: BLE001 - whatever the mutant raises
+        run = play_seed(seed)
+    name = f"mutant-{re.sub(r'[^a-z0-9]+', '-', mutant.name.lower())}"
+    CASES.mkdir(exist_ok=True)
+    save_run(CASES, run, name, f"a run that the mutant {mutant.name} breaks")
+    return name
+
+
+def _kills(mutant: Mutant, role: str, name: str) -> bool:
+    """Whether a role fails a run with a mutant, and passes it without."""
+    play = plays_named([role], [name])[name]
+    return (
+        MutatedRole(mutant, role).fails(play) and not play(InMemory([role], Roles().step)).failure
+    )
