@@ -24,11 +24,15 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 
+MOST_SECONDS = 90
+"""A defect can make a search far larger. After so long, that scope counts as a miss."""
 
-def searched(name: str, roles: Roles) -> Report:
+
+def searched(name: str, roles: Roles, max_seconds: float | None = None) -> Report:
     """Search a listed scope with these roles."""
     bounds = replace(bounds_of(name, scope_entries()), service_samples=0)
-    return search(build_model(name, bounds, roles), options=Options(workers=1))
+    model = build_model(name, bounds, roles)
+    return search(model, max_seconds=max_seconds, options=Options(workers=1))
 
 
 def main() -> None:
@@ -49,7 +53,7 @@ def main() -> None:
         assert searched(scope.name, roles).verdict == "holds", scope.command
         for defect in differing:
             try:
-                report = searched(scope.name, defect.roles)
+                report = searched(scope.name, defect.roles, MOST_SECONDS)
             except ModelError as error:
                 print(f"  {defect.name} in {scope.name}: {error}", flush=True)
                 continue
