@@ -197,6 +197,8 @@ def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
     [
         ({"requests": ("p1 asks f2 to produce a",)}, "names f2, where one of f1 belongs"),
         ({"requests": ("p1 asks f1 to fly",)}, "has no operation"),
+        ({"requests": ("r1 asks f1 to consume up to 2",)}, "has no operation"),
+        ({"requests": ("r1 asks f1 to consume t/r0 up to two",)}, "a word such as 0"),
         ({"requests": ("p1 asks f1 to roll r0",)}, "a word such as t/r0"),
         ({"requests": ("o1 asks f1 to add b2",)}, "raise `newcomers`"),
         ({"requests": ("o1 asks f1 to retire b2",)}, "names b2, where one of b1 belongs"),

@@ -55,7 +55,6 @@ from malachi_model.reference.target.messages import (
     Status,
     Tail,
 )
-from malachi_model.spec.commands import BindTopicPolicy
 from malachi_model.spec.maps import Map
 from tests.support.schemas import validator
 
@@ -401,7 +400,7 @@ def test_any_two_entries_of_a_table_meet_in_a_default_scope():
             assert {(it[one], it[other]) for it in rows} == {*product(columns[one], columns[other])}
 
 
-def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation_of_a_line():
+def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation():
     default = [
         listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_uncut
     ]
@@ -409,7 +408,7 @@ def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation_of_a_line
 
     assert not any(each.lost for each in default)
     assert {each.replicas for each in default} == {3, 5}
-    assert {type(it.operation) for it in asks} == {*get_args(Operation)} - {BindTopicPolicy}
+    assert {type(it.operation) for it in asks} == {*get_args(Operation)}
 
 
 # Files.
