@@ -359,14 +359,15 @@ def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
     assert any("loses its disk" in move.label for move in trace.moves)
 
 
-def test_a_yes_of_health_that_comes_too_early_is_a_counterexample():
+@pytest.mark.parametrize("changes", [{}, {"goals": {}}], ids=["listed goal", "implied goal"])
+def test_a_yes_of_health_that_comes_too_early_is_a_counterexample(changes):
     def hopeful(node, event):
         after, sends = frontend.step(node, event)
         if isinstance(report := message_of(event), Inventory) and sends:
             return after, (Send("o1", Response(report.request, Health(()))),)
         return after, sends
 
-    bounds = listed("target-wiped-health-damage")
+    bounds = replace(listed("target-wiped-health-damage"), **changes)
     model = build_model("test", replace(bounds, service_samples=0), Roles(frontend=hopeful))
 
     trace = search(model).trace
@@ -449,4 +450,6 @@ def test_a_limit_stops_the_search_and_the_report_says_what_was_sampled(capsys):
     assert run(command) == Exit.OK
     report = json.loads(capsys.readouterr().out)
     validator("check").validate(report)
-    assert "a sample of 4 states" in report["scopes"][0]["notes"][-1]
+    *_, service, operators = report["scopes"][0]["notes"]
+    assert "a sample of 4 states" in service
+    assert "only on a sample of runs" in operators

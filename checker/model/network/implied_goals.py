@@ -19,7 +19,7 @@ from malachi_model.checker.model.network.scope_lines import (
 )
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.search.model import Goal
-from malachi_model.reference.target.messages import Parts
+from malachi_model.reference.target.messages import Health, Parts
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.replies import Refusal
 
@@ -90,6 +90,8 @@ def _success_of(request: RequestId, line: str) -> Goal:
 
 def _has_succeeded(request: RequestId, calls: Calls) -> bool:
     result = calls[request].result if request in calls else None
+    if isinstance(result, Health):
+        return result.is_healed  # it is the yes that can do harm, so a run to one has to be judged
     if isinstance(result, Parts):
         return not any(isinstance(part.result, Refusal) for part in result.parts)
     return not isinstance(result, Refusal | None)

@@ -179,8 +179,7 @@ class Attempt:
     def _is_reached(self, goal: Goal, state: State) -> bool:
         for replay in self._runs_to(goal, self.unreached[goal], state):
             if goal.reached(*(replay.last[name] for name in goal.reads)):
-                if goal.name in self.scope.bounds.goals:
-                    self._runs_to_goals.append(replay)
+                self._runs_to_goals.append(replay)
                 return True
         return False
 
@@ -227,7 +226,7 @@ class Attempt:
         raise UndecidedError(f"a run of {missed[0].name} that is not made of rounds")
 
     def _judge_runs(self) -> Trace | None:
-        """Judge what no state shows: on the runs to the listed goals, and on the samples."""
+        """Judge what no state shows: on the runs to the goals, and on the samples."""
         left_out = _names_of(SAFETY).difference(self.laws)
         sample = ServiceSample(self.exact, self.replayer, left_out)
         for replay in self._runs_to_goals:
@@ -239,6 +238,8 @@ class Attempt:
                 return trace
         if sample.drawn:
             self.notes.append(str(sample))
+        runs = len(self._runs_to_goals) + sample.drawn
+        self.notes.append(f"the promises to operators, only on a sample of runs: {runs}")
         return None
 
     def _watch(self) -> None:
