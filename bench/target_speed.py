@@ -30,7 +30,9 @@ def measure(name: str, plain_states: int | None = None) -> float:
     """Search a scope, print a line, and return the seconds. With a limit, it is not reduced."""
     scope, start = scope_named(name), time.process_time()
     assert scope is not None, f"{name} is listed"
-    model = replace(scope.build(), reduced_search=None) if plain_states else scope.build()
+    model = scope.build()
+    if plain_states:
+        model = replace(model, reduced_search=None, most_states=None)
     report = search(model, max_states=plain_states, options=Options("compiled", workers=1))
     seconds = time.process_time() - start
     if report.verdict != "holds" and report.stopped_by != "max_states":

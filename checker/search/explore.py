@@ -100,17 +100,21 @@ def search(
     Raises ModelError if the model is written incorrectly, and InternalError if replaying a trace
     does not confirm it.
     """
-    limits = Limits(max_states, max_seconds, progress)
+    most = min((it for it in (max_states, model.most_states) if it is not None), default=None)
+    limits = Limits(most, max_seconds, progress)
     if options.symmetry and options.reduction:
         raise ModelError(f"{model.name}: the options symmetry and reduction cannot be combined")
     if options.reduction and options.warn is not None:
         options.warn(f"{model.name}: there is no partial order reduction: all states are searched")
     with collector_paused():
         try:
-            return _search_and_free(model, limits, options)
+            report = _search_and_free(model, limits, options)
         except ModelError as error:
             error.run = error.run or search_failed_run(model, error, max_seconds)
             raise
+    if report.stopped_by == "max_states" and most == model.most_states:
+        return replace(report, stopped_by="its setting most_states", has_given_up=True)
+    return report
 
 
 def search_failed_run(

@@ -293,3 +293,5 @@ class Model:
     It takes the model and the limits, and returns the report. Its counts are its own, and its
     counterexample need not be a shortest one.
     """
+    most_states: int | None = None
+    """After so many states a search gives up, whatever limits its caller has."""

@@ -426,6 +426,7 @@ UNCUT = "repeats = true\nmost_segments = 1\n"
         (UNCUT + 'faults = ["b1 finds t/r0/s1 damaged"]', Exit.UNDETERMINED, "fault 1"),
         (UNCUT + 'first = ["o1 asks f1 to seal t"]', Exit.UNDETERMINED, "p1.1 succeeds"),
         (UNCUT + "most_states = 2", Exit.UNFINISHED, "most_states"),
+        ("must_succeed = true\nmost_states = 2", Exit.UNFINISHED, "its setting most_states"),
         ("repeats = true\nmost_segments = [0]", Exit.UNDETERMINED, "p1.1 succeeds"),
         ("most_segments = 1", Exit.USAGE, "repeats = true"),
         ("most_moves = 1", Exit.USAGE, "most_segments"),
@@ -440,6 +441,18 @@ def test_a_scope_in_a_file_passes_only_on_evidence(capsys, tmp_path, settings, c
 
     assert run(["check", str(tmp_path / "mine.toml"), "--no-cache"]) == code
     assert said in "".join(capsys.readouterr())
+
+
+def test_each_default_scope_gives_up_if_an_edit_makes_it_huge():
+    names = [scope.name for scope in TARGET_SCOPES if scope.level is Level.QUICK]
+
+    assert [name for name in names if not bounds_of(name, scope_entries()).most_states] == []
+
+
+def test_a_scope_that_is_like_a_plain_one_may_be_larger():
+    entries = {**scope_entries(), "mine": {"network": {"like": "target-service"}}}
+
+    assert bounds_of("mine", entries).most_states is None
 
 
 def test_a_limit_stops_the_search_and_the_report_says_what_was_sampled(capsys):

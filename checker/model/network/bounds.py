@@ -46,7 +46,7 @@ class Bounds:
     most_moves: int = 0
     """How often, in all, a replica of the listed segments may have been replaced."""
     most_states: int | None = None
-    """After so many states, the covering search gives up."""
+    """After so many states, a search gives up."""
     service_samples: int = 0
     """From how many of its states service is demanded."""
 

@@ -28,7 +28,7 @@ def build_model(
     imply.
     """
     scope = TargetScope(bounds, roles, invariants)
-    model = scope.model(name)
+    model = replace(scope.model(name), most_states=bounds.most_states)
     if (is_own or bounds.is_uncut) and not scope.first.breaches:
         model = replace(model, goals=(*model.goals, *scope.implied_goals()))
     if bounds.is_uncut and not scope.first.breaches:

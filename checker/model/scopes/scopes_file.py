@@ -260,7 +260,10 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     if like := table.pop("like", ""):
         if like not in takewhile(name.__ne__, entries) or "network" not in entries[like]:
             raise error_at(name, "like", f"no network {like!r} is defined earlier in the file")
-        table = {**network_table(like, entries), **table}
+        inherited = dict(network_table(like, entries))
+        if "most_segments" not in inherited:
+            inherited.pop("most_states", None)  # one more request can multiply a plain scope
+        table = inherited | table
     bounds = Bounds(**table)
     if not 1 <= bounds.replicas <= bounds.brokers:
         raise error_at(name, "replicas", f"`replicas` has to be from 1 to {bounds.brokers}")
@@ -274,7 +277,7 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
 
 def _uncut_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
     if not bounds.is_uncut:
-        for key in ("most_moves", "most_states", "service_samples"):
+        for key in ("most_moves", "service_samples"):
             if key in own:
                 yield key, f"`{key}` is for the covering search: set `most_segments` and `repeats`"
     elif not bounds.repeats:

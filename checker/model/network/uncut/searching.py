@@ -243,11 +243,8 @@ class Attempt:
         return None
 
     def _watch(self) -> None:
-        states, most = self.search.states, self.scope.bounds.most_states
-        if limit := self.limits.passed(states):
+        if limit := self.limits.passed(self.search.states):
             raise _LimitError(limit)
-        if most is not None and states > most:
-            raise UndecidedError("its setting most_states")
         self.limits.report_progress(self._progress)
 
     def _role_calls(self) -> int:
