@@ -6,7 +6,7 @@ merged, so an anomaly in one is what its reader really saw.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 
@@ -28,6 +28,25 @@ class Excuse(IntEnum):
     """The reader starts at a cursor whose position the history does not show."""
     RETENTION = auto()
     """Retention may have removed the oldest records without a report."""
+
+
+def choose_excuse(
+    fitting: Collection[Excuse], gaps: Collection[Excuse], skips: float, lent: int
+) -> tuple[Excuse | None, float, int]:
+    """Return the excuse for a missing record, and the skips that are then left and lent.
+
+    `fitting` are those of the reader's `gaps` that can explain this record. A skip is only lent to
+    a record that has a weaker excuse too. If another record needs that skip, the two swap excuses,
+    so the order in which records are missed blames none of them.
+    """
+    if (best := min(fitting, default=None)) is not Excuse.COUNTED:
+        return best, skips, lent
+    weaker = min((gap for gap in fitting if gap is not best), default=None)
+    if skips >= 1:
+        return best, skips - 1, lent + (weaker is not None)
+    if weaker is None and lent:
+        return max(gaps), skips, lent - 1
+    return weaker, skips, lent
 
 
 @dataclass(slots=True, eq=False)
@@ -282,6 +301,8 @@ class ReaderState:
         """For each valid reason for missing records, the line of the last page with it."""
         self.skips: float = 0
         """How many records pages reported as skipped, minus those already found missing."""
+        self.lent = 0
+        """How many of the used skips went to records that have another excuse too."""
         self.gapless: float = 0
         """The index of the first record that the reader received after its last possible skip."""
         self.oldest: float = NEVER
@@ -383,11 +404,11 @@ class ReaderState:
     def checkpoint(self) -> "State":
         """Return a checkpoint of what the reader has received so far, for `restore`."""
         sizes = len(self.got), len(self.missing), len(self.passed)
-        return sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete
+        return sizes, self.gaps, self.skips, self.lent, self.gapless, self.oldest, self.complete
 
     def restore(self, state: "State") -> None:
         """Roll back what the reader has received to a state that `checkpoint` returned."""
-        sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete = state
+        sizes, self.gaps, self.skips, self.lent, self.gapless, self.oldest, self.complete = state
         while len(self.got) > sizes[0]:
             copy, undone = self.got.popitem()
             if undone.previous is None:
@@ -417,17 +438,14 @@ class ReaderState:
         """
         if not self.gaps or self._is_after_last_gap(copy):
             return None
-        first = copy.record.copies[0]
-        for gap, line in sorted(self.gaps.items()):
+        first, fitting = copy.record.copies[0], []
+        for gap, line in self.gaps.items():
             if first.begun > line or (gap is Excuse.RESUMED and first.delivered > line):
                 continue
-            if gap is Excuse.COUNTED:
-                if self.skips < 1:
-                    continue
-                self.skips -= 1
             if gap is not Excuse.RETENTION or self._may_have_expired(copy, page):
-                return gap
-        return None
+                fitting.append(gap)
+        excuse, self.skips, self.lent = choose_excuse(fitting, self.gaps, self.skips, self.lent)
+        return excuse
 
     def _is_after_last_gap(self, copy: RecordCopy) -> bool:
         """Return whether a missing record comes after the reader's last possible skip.
@@ -456,4 +474,4 @@ class ReaderState:
         return page.stream.promise.allows_repeats or copy.record.copies[0].begun < self.oldest
 
 
-State = tuple[tuple[int, int, int], dict[Excuse, int], float, float, float, int]
+State = tuple[tuple[int, int, int], dict[Excuse, int], float, int, float, float, int]

@@ -32,6 +32,7 @@ class StreamEnd:
     gaps: dict[Excuse, int]
     skips: float
     oldest: float
+    lent: int = 0
 
 
 class EndChecker:
@@ -118,7 +119,8 @@ class EndChecker:
         for copy in due[reading.complete :]:
             if copy not in reading.got:
                 self._judge_lacking(copy, page)
-        self._ends[page.stream].append(StreamEnd(page, reading.gaps, reading.skips, reading.oldest))
+        end = StreamEnd(page, reading.gaps, reading.skips, reading.oldest, reading.lent)
+        self._ends[page.stream].append(end)
         reading.restore(state)
 
     def _judge_lacking(self, copy: RecordCopy, page: cursor_chains.ReadPage) -> None:
@@ -149,20 +151,19 @@ class EndChecker:
             last = {end.page.reader: end.page for end in sorted(ends, key=lambda at: at.page.line)}
             until = min(max(end.page.began for end in self._ends[each]) for each in streams)
             skips = sum(max(end.skips for end in self._ends[each]) for each in streams)
+            lent = sum(max(end.lent for end in self._ends[each]) for each in streams)
+            all_gaps = {gap for end in gapped for gap in end.gaps}
             for copy in strays:
                 if copy.due > until or any(copy in each for each in self._excused.values()):
                     continue
                 self._effort.spend(len(gapped))
                 gaps = {gap for end in gapped for gap in end.gaps if can_excuse(end, gap, copy)}
-                if skips < 1:
-                    gaps.discard(Excuse.COUNTED)
-                gap = min(gaps, default=None)
+                gap, skips, lent = cursor_chains.choose_excuse(gaps, all_gaps, skips, lent)
                 if gap is None:
                     for page in last.values():
                         if page.began > copy.due:
                             self._keep_missing(Missing(copy, page))
                 else:
-                    skips -= gap is Excuse.COUNTED
                     self._excused[gap].add(copy)
 
     def count_records(

@@ -148,6 +148,18 @@ def test_what_was_told_as_passed_excuses_so_many_records() -> None:
     assert passed(0) == ["lost", "lost"]
 
 
+@pytest.mark.parametrize("others", [(), ("1",)], ids=["one stream", "two streams"])
+@pytest.mark.parametrize(("skipped", "expected"), [(1, Exit.BROKEN), (2, Exit.UNDETERMINED)])
+def test_a_record_before_the_first_cursor_takes_no_skip_from_a_later_one(others, skipped, expected):
+    lines = [produce(0, "early", key="other"), {"ok": 0}, consume(7, 1), page(7, 1)]
+    lines += [produce(1, "1", "2"), {"ok": 1}, consume(8, 1), page(8, 3, skipped=skipped)]
+    lines += [consume(9, 3, final=True), page(9, 3)]
+    for stream in others:
+        lines += [consume(10, stream=stream, final=True), page(10, 0)]
+
+    assert judged(*lines).exit() == expected
+
+
 def test_a_reader_who_comes_later_may_have_less_where_that_is_told() -> None:
     early = [*sent("1", "2", "3"), consume(7), page(7, 3, "1", "2", "3")]
 
