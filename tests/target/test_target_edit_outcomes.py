@@ -37,8 +37,8 @@ import sys
 from malachi_model.checker.commands.core import check_run, protocols
 from malachi_model.checker.commands.main import run
 check_run.SCOPES = [check_run.scope_named("{SCOPE}")]
-protocols.TARGET_RUNS[protocols.Level.QUICK] = 15
-sys.exit(run(sys.argv[1:]))
+protocols.TARGET_RUNS[protocols.Level.QUICK] = int(sys.argv[1])
+sys.exit(run(sys.argv[2:]))
 """
 
 
@@ -64,9 +64,9 @@ def copy(tmp_path_factory):
     return Checkout(tmp_path_factory.mktemp("design"))
 
 
-def small_check(copy, *command):
+def small_check(copy, *command, runs=15):
     return subprocess.run(
-        [sys.executable, "-c", SMALL_CHECK, *command, "--format", "json"],
+        [sys.executable, "-c", SMALL_CHECK, str(runs), *command, "--format", "json"],
         cwd=copy.root,
         env=os.environ | copy.variables,
         capture_output=True,
@@ -223,7 +223,7 @@ def test_acknowledging_at_all_replicas_is_a_change(copy):
 def test_a_correct_change_is_recorded_and_goes_to_the_proof(tmp_path):
     own = Checkout(tmp_path)
     with patched(own, PATCHES / "correct-bounded-replicate.patch"):
-        done = small_check(own, *CHECK[:-1], "--record")
+        done = small_check(own, *CHECK[:-1], "--record", runs=200)
 
     report = json.loads(done.stdout)
     validator("check").validate(report)
