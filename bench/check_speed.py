@@ -17,7 +17,7 @@ from bench.checkouts import ROOT, Checkout
 from bench.design_changes import outcome_of, patched
 from malachi_model.checker.support.checkouts import has_sources
 
-PATCH = ROOT / "tests/data/blind_changes/correct-followers-survive-restart.patch"
+PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
 MOST_COLD, MOST_AFTER_AN_EDIT = 1.4, 2.25
 
 

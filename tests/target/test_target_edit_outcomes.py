@@ -178,7 +178,7 @@ def test_each_stored_change_fits_the_rules(copy):
 
 @pytest.mark.long_except("design_changes/correct-new-message")
 @pytest.mark.parametrize(
-    "name", ["design_changes/correct-new-message", "blind_changes/correct-settled-primary-seals"]
+    "name", ["design_changes/correct-new-message", "earlier_changes/correct-settled-primary-seals"]
 )
 def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
     with patched(copy, PATCHES.parent / f"{name}.patch"):
