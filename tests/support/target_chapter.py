@@ -51,6 +51,7 @@ def names_made_in(module: str) -> set[str]:
 def senders() -> dict[str, list[str]]:
     """Return the roles that send each message. What no role makes comes from a client."""
     made = {role: set().union(*map(names_made_in, modules)) for role, modules in MODULES.items()}
+    made["store"].remove("SendTail")  # at a Resend, it makes one only to call its own rule
     return {
         kind.__name__: [role for role in made if kind.__name__ in made[role]] or ["client"]
         for kind in get_args(messages.Message)
