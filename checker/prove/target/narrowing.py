@@ -345,7 +345,7 @@ _OF_AN_OPENING = (
     Case("members", Varies.MEMBERS, 0),
     _ANY_RING,
     Case("any proposal", Varies.PROPOSALS, 0, 1),
-    Case("suspects", Varies.SUSPECTS, 0),
+    Case("suspects", Varies.SUSPECTS, 1),
 )
 _FEW_ELEMENTS = (Case("any", ALL, elements=1),)
 
