@@ -238,9 +238,12 @@ def finish_and_report(
 ) -> Report:
     """Run the final checks of a search, such as its progress goals, and build its report."""
     model = tables.model
-    findings = _run_final_checks(tables, whole=stopped_by is None and trace is None)
+    is_searched = stopped_by is None and trace is None
+    findings = _run_final_checks(tables, whole=is_searched)
     if findings is None:
         stopped_by, findings = stopped_by or "memory", ()
+    elif is_searched and len(findings) < len(progress_goals(model)):
+        stopped_by = "interrupt"
     whole = stopped_by is None and trace is None
     report = Report(
         model=model.name,
@@ -251,11 +254,8 @@ def finish_and_report(
         seconds=seconds,
         laws=(
             *_invariant_reports(tables, judges, whole=whole),
-            *(
-                tuple(each.law for each in findings)
-                if whole
-                else _unfinished_progress_reports(model)
-            ),
+            *(each.law for each in findings),
+            *_unfinished_progress_reports(model)[len(findings) :],
         ),
         goals=tuple(
             GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))

@@ -25,6 +25,7 @@ from malachi_model.checker.search.state_graph import (
     graph_from_tables,
 )
 from malachi_model.checker.search.tables import Tables
+from malachi_model.checker.support.processes import REQUEST
 
 if TYPE_CHECKING:
     from array import array
@@ -302,10 +303,16 @@ def check_progress(model: Model, searched: Tables | None = None) -> tuple[GoalRe
 
     The model's invariants must hold, because the whole graph is walked. If `searched` has the
     tables of a complete search, no rule is run again. Raises ModelError if the model breaks its
-    contract, and InternalError if the rules do not confirm a trace.
+    contract, and InternalError if the rules do not confirm a trace. An interrupt ends the check
+    early, and the goals that are left have no result.
     """
     graph = build_graph(model) if searched is None else graph_from_tables(searched)
-    return tuple(_check_goal(graph, name, goal) for name, goal in progress_goals(model))
+    results = []
+    for name, goal in progress_goals(model):
+        if REQUEST.is_made or not graph.is_whole:
+            break
+        results.append(_check_goal(graph, name, goal))
+    return tuple(results)
 
 
 def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) -> GoalResult:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.search.tables import Entries, Entry, Row, StateTest, Successors, Tables
+from malachi_model.checker.support.processes import REQUEST, StopFlag
 
 
 class Edge(NamedTuple):
@@ -82,15 +83,16 @@ def build_graph(
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
-    return _expand_all(_Builder(tables, tables.new_step_cache()), max_states, max_depth)
+    return _expand_all(_Builder(tables, tables.new_step_cache(), StopFlag()), max_states, max_depth)
 
 
 def graph_from_tables(tables: Tables) -> StateGraph:
     """Build a model's state graph from the cached results of a complete search.
 
-    No rule is run again.
+    No rule is run again. Ends early, with `is_whole` false, if the command is interrupted.
     """
-    return _expand_all(_Builder(tables, tables.filled_step_cache()), None, None)
+    builder = _Builder(tables, tables.filled_step_cache(), REQUEST)
+    return _expand_all(builder, None, None)
 
 
 def _expand_all(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
@@ -111,7 +113,8 @@ def _expand_all(recorder: "_Builder", max_states: int | None, max_depth: int | N
 
 
 class _Builder:
-    def __init__(self, tables: Tables, successors: Successors[Entry]) -> None:
+    def __init__(self, tables: Tables, successors: Successors[Entry], stop: StopFlag) -> None:
+        self._stop = stop
         self.graph = StateGraph(tables)
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
@@ -125,6 +128,9 @@ class _Builder:
         """Record the outgoing edges of each state in the last layer."""
         layer, self.frontier = self.frontier, []
         for state, (before, moved) in enumerate(layer, self.graph.layers[-1]):
+            if self._stop.is_made:
+                self.graph.is_whole, self.frontier = False, []
+                return
             self._expand(state, self._successors.outcomes_in(self.graph.rows[state], before, moved))
 
     def _expand(self, state: int, entries: Entries) -> None:

@@ -15,9 +15,10 @@ from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Accepting, Model, Outcome, ProgressGoal, Step
 from malachi_model.checker.search.progress import check_progress
 from malachi_model.checker.search.report import Report, Trace
-from malachi_model.checker.search.state_graph import build_graph, components
+from malachi_model.checker.search.state_graph import build_graph, components, graph_from_tables
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.errors import InternalError, ModelError
+from malachi_model.checker.support.processes import REQUEST
 from tests.support.search_models import below, counters
 from tests.support.toy_models import diners, locked_box, relay
 
@@ -39,6 +40,40 @@ def test_what_is_lost_only_so_often_arrives_at_last(losses: int) -> None:
 
     assert report.verdict == "holds"
     assert verdicts(report) == {"the_letter_arrives": "holds", "no_dead_end": "holds"}
+
+
+def test_an_interrupt_after_the_search_stops_the_graph_and_judges_no_goal(monkeypatch):
+    graphs = []
+
+    def interrupted(tables):
+        monkeypatch.setattr(REQUEST, "is_made", True)
+        graphs.append(graph_from_tables(tables))
+        return graphs[-1]
+
+    monkeypatch.setattr("malachi_model.checker.search.progress.graph_from_tables", interrupted)
+
+    report = search(relay(1))
+
+    assert [len(graph.rows) for graph in graphs] == [1]
+    assert (report.verdict, report.stopped_by) == ("unfinished", "interrupt")
+    assert set(verdicts(report).values()) == {"unfinished"}
+
+
+@pytest.mark.parametrize(
+    ("losses", "of_goal", "verdict"), [(1, "holds", "unfinished"), (None, "broken", "broken")]
+)
+def test_an_interrupt_keeps_the_goals_that_were_judged(monkeypatch, losses, of_goal, verdict):
+    model = relay(losses)
+    (goal,) = model.progress
+
+    def interrupted(*values):
+        monkeypatch.setattr(REQUEST, "is_made", True)
+        return goal.reached(*values)
+
+    report = search(replace(model, progress=(replace(goal, reached=interrupted),)))
+
+    assert (report.verdict, report.stopped_by) == (verdict, "interrupt")
+    assert verdicts(report) == {"the_letter_arrives": of_goal, "no_dead_end": "unfinished"}
 
 
 def test_what_may_be_lost_for_ever_is_shown_as_a_lasso(golden) -> None:
