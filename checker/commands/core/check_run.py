@@ -1,7 +1,7 @@
 """A run of `malachi-model check`: its searches, and the order in which they are reported."""
 
 import math
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -85,7 +85,7 @@ def scopes_named(
 ) -> tuple[Scope, ...]:
     """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
     if not names:
-        return tuple(scope for scope in SCOPES if scope.is_searched_at(level))
+        return tuple(with_default_limit(each) for each in SCOPES if each.is_searched_at(level))
     chosen: dict[str, Scope] = {}
     for name in names:
         for scope in _scopes_meant_by(name, reads_files=reads_files):
@@ -93,6 +93,17 @@ def scopes_named(
                 both = f"{earlier.file} and {scope.file}"
                 raise CommandError(f"{both} both have a scope {scope.name}: rename one")
     return tuple(chosen.values())
+
+
+def with_default_limit(scope: Scope) -> Scope:
+    """Return a scope as a check searches it if the user has named none."""
+    if scope.default_limit is None:
+        return scope
+    return replace(scope, build=partial(_build_limited, scope.build, scope.default_limit))
+
+
+def _build_limited(build: Callable[[], Model], most_states: int) -> Model:
+    return replace(build(), most_states=most_states)
 
 
 def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:

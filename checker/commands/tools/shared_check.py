@@ -65,6 +65,8 @@ class ScopeSearch:
     part: Part | None = None
     steps: int | None = None
     """The depth limit: the length of a counterexample found in another part of this search."""
+    is_named: bool = True
+    """Whether the user has named the scope. Otherwise it has its default limit."""
 
     def __str__(self) -> str:
         return f"{self.name}, {self.part}" if self.part else self.name
@@ -73,6 +75,8 @@ class ScopeSearch:
         """Search on one core and return the report; None if the depth exceeds `steps`."""
         scopes = scopes_named([self.name])
         (scope,) = check_run.without_invariants(self.without, scopes) if self.without else scopes
+        if not self.is_named:
+            scope = check_run.with_default_limit(scope)
         model = self.part.narrow(scope.build()) if self.part else scope.build()
 
         def progress(far: Progress) -> None:
@@ -244,7 +248,8 @@ class SharedRun(check_run.CheckRun):
 
     def search_request(self, scope: Scope) -> ScopeSearch:
         """Return a request to search a scope with the options of this run."""
-        return ScopeSearch(scope.name, scope.without, self.given, self.max_states, self.max_seconds)
+        limits = self.max_states, self.max_seconds
+        return ScopeSearch(scope.name, scope.without, self.given, *limits, is_named=self.is_named)
 
     def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
         """Return the scopes to search in parallel; with a scheduler, all unsplit scopes."""

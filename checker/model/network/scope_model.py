@@ -25,10 +25,12 @@ def build_model(
     """Return the model of a scope. Raises LineError for a line that is wrong.
 
     A user's own scope and an uncut one have no recorded size, and get the goals that their lines
-    imply.
+    imply. They always give up at `most_states`; for the others, see `Scope.default_limit`.
     """
     scope = TargetScope(bounds, roles, invariants)
-    model = replace(scope.model(name), most_states=bounds.most_states)
+    model = scope.model(name)
+    if is_own or bounds.is_uncut:
+        model = replace(model, most_states=bounds.most_states)
     if (is_own or bounds.is_uncut) and not scope.first.breaches:
         model = replace(model, goals=(*model.goals, *scope.implied_goals()))
     if bounds.is_uncut and not scope.first.breaches:

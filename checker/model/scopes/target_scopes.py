@@ -22,6 +22,7 @@ def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
         first=bounds.first,
         is_uncut=bounds.is_uncut,
         is_generated="is_generated" in entries[name],
+        default_limit=None if bounds.is_uncut else bounds.most_states,
     )
 
 
