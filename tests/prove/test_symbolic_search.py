@@ -332,7 +332,7 @@ WITH_FINDING = {
 
 
 @pytest.mark.slow
-@pytest.mark.long_except(every=2)
+@pytest.mark.long_except("F6", "F8", "F39")
 @pytest.mark.parametrize(
     "finding", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
 )

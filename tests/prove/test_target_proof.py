@@ -128,8 +128,8 @@ def test_a_step_whose_time_is_used_up_is_not_proved():
 
 @pytest.mark.slow
 def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
-    with edited("producing", "last = stored.offset + ", "last = int(stored.offset) + "):
-        result = prove_obligation("a frontend gets Stored")
+    with edited("store", "if limit <= message.start:", "if int(limit) <= message.start:"):
+        result = prove_obligation("a store gets Read")
 
     assert "cannot run on unknown values" in result["unknown"]
 

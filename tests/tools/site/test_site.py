@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from html.parser import HTMLParser
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -42,9 +43,10 @@ class Html(HTMLParser):
 
     def __init__(self, path):
         super().__init__()
-        self.ids, self.links, self.loaded, self.words = [], [], [], ""
+        self.ids, self.links, self.loaded, self._texts = [], [], [], []
         self.tags = defaultdict(list)
         self.feed(path.read_text("utf-8"))
+        self.words = "".join(self._texts)
 
     def handle_starttag(self, tag, attrs):
         """Note a tag."""
@@ -56,7 +58,7 @@ class Html(HTMLParser):
 
     def handle_data(self, data):
         """Note text."""
-        self.words += data
+        self._texts.append(data)
 
 
 parsed = cache(Html)
@@ -226,7 +228,7 @@ def from_the_checkout(folder):
     folder.mkdir(exist_ok=True)
     events = str(folder / "run.jsonl")
     conform = ["conform", "run", "--walks", "0", "--only", "roll-*", "--reference"]
-    assert main([*conform, "--events", events]) == Exit.OK
+    run_in(folder, "-m", "malachi_model.checker", *conform, "--events", events)
     program = """
 from pathlib import Path
 from malachi_model.checker.tools.explain.by_name import explanation_of
@@ -237,10 +239,10 @@ build(Path("site"), [explanation_of("D02")], results=[Path("run.jsonl")])
 
 
 @pytest.fixture(scope="module")
-def whole(tmp_path_factory):
-    """The whole site, as the wheel builds it with the extra `site` alone."""
+def sites(tmp_path_factory):
+    """The folders of both sites. They are built side by side, as each worker waits for both."""
 
-    def build(folder):
+    def from_the_wheel(folder):
         folder.mkdir(exist_ok=True)
         done = run_there(
             environment(tmp_path_factory, "site"), folder, "malachi-model", "site", "site"
@@ -248,13 +250,23 @@ def whole(tmp_path_factory):
         assert done.returncode == 0, done.stderr
         (folder / "stderr").write_text(done.stderr)
 
-    return once(tmp_path_factory, "whole-site", build) / "site"
+    tmp_path_factory.getbasetemp()  # two threads must not both make it
+    with ThreadPoolExecutor() as threads:
+        of_wheel = threads.submit(once, tmp_path_factory, "whole-site", from_the_wheel)
+        checkout = once(tmp_path_factory, "checkout-site", from_the_checkout)
+        return {"wheel": of_wheel.result(), "checkout": checkout}
 
 
 @pytest.fixture(scope="module")
-def of_checkout(tmp_path_factory):
+def whole(sites):
+    """The whole site, as the wheel builds it with the extra `site` alone."""
+    return sites["wheel"] / "site"
+
+
+@pytest.fixture(scope="module")
+def of_checkout(sites):
     """A site that shows the tests too, as only a checkout can."""
-    return once(tmp_path_factory, "checkout-site", from_the_checkout) / "site"
+    return sites["checkout"] / "site"
 
 
 @slow
