@@ -1,6 +1,6 @@
 """Build the selected walks of `conform run`, and write them with what they leave uncovered.
 
-    python -m bench.selected_walks [--survivors]
+    python -m bench.selected_walks [--survivors [--record]]
 
 A walk begins with calls of a script or a random run of the cluster, or in a drawn cluster. Then it
 grows move by move: of several drawn moves, it takes the one that covers most for its time
@@ -8,8 +8,8 @@ grows move by move: of several drawn moves, it takes the one that covers most fo
 and moves that were not taken, and one that kills it becomes a walk too. The last
 walks have real values (`real_walks.py`).
 
-It takes about five CPU minutes. `--survivors` builds nothing, and prints the mutants that pass the
-shipped scenarios and walks.
+`--survivors` builds nothing, and prints the mutants that pass the shipped scenarios and walks.
+`--record` also makes them the list that the tests expect. Each form takes minutes.
 """
 
 import argparse
@@ -23,6 +23,7 @@ from random import Random
 from bench.checkouts import ROOT
 from bench.conditions import OF_FRONTEND, OF_VIEW, Visit, places_in, watching
 from bench.real_walks import real_walks
+from bench.role_runs import update
 from bench.walk_draft import Coverage, Draft, MadeCall
 from bench.walk_moves import Mover, drawn_moves
 from bench.walk_mutants import Killers, MutatedFrontend, frontend_mutants, survivors_of
@@ -283,13 +284,14 @@ def surviving_mutants(scenarios: Iterable[Scenario], mutants: Iterable[Mutant]) 
     """Return the mutants that pass all these scenarios."""
     with watching(OF_FRONTEND, has_circumstances=False) as visits:
         drafts = [*map(Builder(visits).replay, scenarios)]
-    return survivors_of(mutants, drafts)
+    return survivors_of(mutants, drafts, plays=len(drafts))
 
 
 def main() -> None:
     """Build the walks, or print their survivors."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--survivors", action="store_true")
+    parser.add_argument("--record", action="store_true")
     options = parser.parse_args()
     # A mutant may look at only some entries of a map, and their order depends on the hash seed.
     if os.environ.get("PYTHONHASHSEED") != "0":
@@ -298,8 +300,10 @@ def main() -> None:
         build()
         return
     scenarios = [*shipped_scenarios(), *map(selected_walk, selected_walk_names())]
-    for mutant in surviving_mutants(scenarios, frontend_mutants()):
-        print(mutant.name)
+    names = [mutant.name for mutant in surviving_mutants(scenarios, frontend_mutants())]
+    print(*names, sep="\n")
+    if options.record:
+        update(UNCOVERED, "mutants", names)
 
 
 if __name__ == "__main__":

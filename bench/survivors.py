@@ -7,7 +7,8 @@ A mutant that breaks an invariant is a gap in the test. Its shrunk run joins the
 the mutant fails it there. A mutant in which nothing is found may still do harm.
 
 The verdicts go to `sorted_survivors.json`. Run this after `bench.selected_walks` and after
-`bench.role_runs`, which choose the default runs anew.
+`bench.role_runs`, which choose the default runs anew. A new walk may kill other mutants too, so end
+with `python -m bench.selected_walks --survivors --record`.
 """
 
 import argparse

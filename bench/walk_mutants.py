@@ -35,7 +35,10 @@ from malachi_model.checker.tools.mutants.patches import REFERENCE
 from malachi_model.reference.frontend import Frontend
 
 PLAYS = 4
-"""How many scenarios are played for a mutant. One that passes them probably takes a freedom."""
+"""How many scenarios are played for a mutant while walks are built.
+
+One that passes them probably takes a freedom.
+"""
 CUTS = (":1", "-1:", ":2", "-2:", ":4")
 """The slices to which a narrow mutant cuts a list."""
 PATIENCE = 0.5
@@ -160,20 +163,22 @@ class Killers:
             for function in call.functions:
                 self._calls[function].append((draft, call))
 
-    def killer_of(self, mutant: Mutant) -> Draft | None:
-        """Return the first draft that a mutant fails, if any."""
+    def killer_of(self, mutant: Mutant, plays: int = PLAYS) -> Draft | None:
+        """Return the first draft that a mutant fails; None once it has passed `plays`, or all."""
         frontend, passed = MutatedFrontend(mutant), set[Draft]()
         for draft, call in islice(self._calls[frontend.function], self._most):
             if draft not in passed and frontend.changes(call):
                 if frontend.fails(draft.as_scenario()):
                     return draft
                 passed.add(draft)
-                if len(passed) == PLAYS:
+                if len(passed) == plays:
                     break
         return None
 
 
-def survivors_of(mutants: Iterable[Mutant], drafts: Iterable[Draft]) -> list[Mutant]:
-    """Return the mutants that pass all these drafts."""
+def survivors_of(
+    mutants: Iterable[Mutant], drafts: Iterable[Draft], plays: int = PLAYS
+) -> list[Mutant]:
+    """Return the mutants that pass the first `plays` drafts in which they change a call."""
     killers = Killers((draft, call) for draft in drafts for call in draft.calls)
-    return [each for each in mutants if killers.killer_of(each) is None]
+    return [each for each in mutants if killers.killer_of(each, plays) is None]
