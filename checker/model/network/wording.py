@@ -4,7 +4,7 @@ A message is named by its class, so that a reader finds it in `reference/target/
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import fields
+from dataclasses import MISSING, fields
 from textwrap import shorten
 
 from malachi_model.checker.model.network import actions as acts
@@ -238,13 +238,37 @@ def _page_text(page: Page) -> str:
 
 # Messages.
 
+KNOWN_OPTIONAL_FIELDS = frozenset(
+    {
+        *("Fetch.segment_id", "Fetch.place", "Handover.membership", "Inventory.request"),
+        *("ListCopies.request", "ListTopics.suspects", "ListTopics.new_disks"),
+        *("Tail.is_reminder", "View.spared"),
+    }
+)
+"""The fields with a default that `_content` puts in words, or leaves out on purpose."""
+
 
 def message_text(message: m.Message) -> str:
     """Return a message in one line, such as `Append p1.1 to t/r0/s0`."""
-    return printable(f"{type(message).__name__} {_content(message)}".rstrip())
+    content = _content(message)
+    names = [it.name for it in fields(message)] if content is None else _added_fields(message)
+    parts = [content, *(f"{name} {value_text(getattr(message, name))}" for name in names)]
+    return printable(f"{type(message).__name__} {', '.join(filter(None, parts))}".rstrip())
 
 
-def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each message
+def _added_fields(message: m.Message) -> list[str]:
+    """Return the fields that a change of the design has added, unless they have their defaults."""
+    added = []
+    for field in fields(message):
+        default = field.default if field.default_factory is MISSING else field.default_factory()
+        is_set = default is not MISSING and getattr(message, field.name) != default
+        if is_set and f"{type(message).__name__}.{field.name}" not in KNOWN_OPTIONAL_FIELDS:
+            added.append(field.name)
+    return added
+
+
+def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 - one case for each message
+    """Say what a message holds; None if its kind has no words of its own."""
     match message:
         case m.Request(request, operation) | m.Forward(request, operation):
             return f"{request_name(request)}, {operation_text(operation)}"
@@ -323,9 +347,7 @@ def _content(message: m.Message) -> str:  # noqa: C901, PLR0911, PLR0912 - one c
             listed = counted(len(message.segments), "segment")
             return f"for {request_name(request)}, {listed}, the disks {disks}"
         case _:
-            return ", ".join(
-                f"{it.name} {value_text(getattr(message, it.name))}" for it in fields(message)
-            )
+            return None
 
 
 def _focus_text(fetch: m.Fetch) -> str:
