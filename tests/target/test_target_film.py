@@ -119,6 +119,19 @@ def test_the_terminal_plays_a_lesson_with_its_reasons(monkeypatch, capsys):
     assert "Right." in printed
 
 
+@pytest.mark.parametrize(("typed", "has_faults"), [("", False), ("m\n", True)])
+def test_a_lesson_in_the_terminal_lists_all_steps_only_on_request(
+    monkeypatch, capsys, typed, has_faults
+):
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+
+    assert run(["explore", "target-lesson-2", "--terminal"]) == Exit.OK
+
+    printed = capsys.readouterr().out
+    assert "Type `m` to list all" in printed
+    assert ("b4 dies for good" in printed) == has_faults
+
+
 def test_the_same_message_gets_the_reason_of_the_code_that_ran():
     (sound,) = after("target-lesson-3", "c1 -> b3: Fence").film.reasons
     (blank,) = after("target-lesson-3", "c1 -> b4: Fence").film.reasons

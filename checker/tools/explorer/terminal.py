@@ -46,6 +46,9 @@ a N       answer the question of a lesson
 [0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
 and the edge is where the control plane says that the segment ends."""
 GO_ON = "n         go on: to the next task, or to the next action that is no routine polling"
+MORE = "m         list all steps that can happen next"
+LESSON_CHOICES = 4
+"""A lesson on the target lists only so many steps, so that its picture stays in view."""
 RECENT = 3
 """The number of recent steps that are listed above the picture."""
 WIDE = 120
@@ -142,15 +145,24 @@ def screen_lines(screen: Screen, width: int) -> Iterator[str]:
         )
     end = "No later event is shown." if screen.is_log else "Nothing more can happen here."
     yield f"-- {'What can happen next' if screen.choices else end}"
-    for group, some in groupby(enumerate(screen.choices, 1), lambda each: each[1].group):
-        yield group
-        yield from (f"{number:>3}  {choice.label}" for number, choice in some)
+    is_target_lesson = screen.film is not None and screen.guide is not None
+    yield from choice_lines(screen, LESSON_CHOICES if is_target_lesson else None)
     if screen.guide is not None:
         yield from guide_lines(screen.guide)
         if screen.film is not None and screen.guide.progress:
             yield "Type `n` to do that, and to go on to the next task."
     elif screen.ahead:
         yield f"f goes on to step {screen.at + 1} of {len(screen.labels) - 1}."
+
+
+def choice_lines(screen: Screen, most: int | None = None) -> Iterator[str]:
+    """Yield the numbered steps that can happen next, or only the first `most` of them."""
+    listed = screen.choices[:most]
+    for group, some in groupby(enumerate(listed, 1), lambda each: each[1].group):
+        yield group
+        yield from (f"{number:>3}  {choice.label}" for number, choice in some)
+    if len(listed) < len(screen.choices):
+        yield f"Type `m` to list all {len(screen.choices)} steps."
 
 
 def reason_lines(film: Film) -> Iterator[str]:
@@ -185,6 +197,7 @@ def help_lines(screen: Screen) -> list[str]:
     return [
         COMMANDS,
         GO_ON,
+        MORE,
         MARKS,
         *(f"{word}: {meaning}" for word, meaning in screen.words.items()),
     ]
@@ -286,6 +299,7 @@ class Terminal:
         branches = [f"r {at}  {words}" for at, words in enumerate(self.branches.values(), 1)]
         answers: dict[str, Iterable[str]] = {
             "h": step_lines(screen),
+            "m": choice_lines(screen),
             "r": branches or ["There is no other run yet: go back, and take another step."],
             "w": menu_lines(screen.switches),
             "o": menu_lines(catalog()),

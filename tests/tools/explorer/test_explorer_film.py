@@ -98,6 +98,7 @@ def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
     if lesson.beside:
         tap(page, page.get_by_text(lesson.what_if))
         assert "cut off" in text(page, ".cluster:has(.violation)")
+        assert text(page, ".why").startswith("Right.")
 
 
 def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):

@@ -6,7 +6,7 @@ const MOST_BYTES = 4 << 20;
 const SECONDS = 5;
 const GROUPS = {
   Scopes: "small clusters that run the protocol as specified",
-  Bugs: "what goes wrong in today's Malachi, the worst first",
+  Bugs: "those of today's Malachi that a run shows, the worst first",
   Findings: "runs in which the documented protocol breaks a promise",
   Defects: "faults that are built in on purpose",
   Assumptions: "what breaks when a disk, a network or a person fails",
@@ -20,6 +20,7 @@ const HINTS = {
 };
 
 let shown = null; // the screen, unless the page shows the catalog or an error
+let answered = null; // the reply to the chosen answer, for as long as its question is shown
 let addressTimer;
 let queue = Promise.resolve();
 const branches = new Map();
@@ -121,7 +122,7 @@ function showCatalog({ catalog, questions }) {
     const found = catalog.filter((each) => GROUPS[each[0]] && each.join(" ").toLowerCase().includes(wanted));
     fill($("catalog"), !found.length && "Nothing found.", grouped(found, ([group]) => group).map(([group, some]) =>
       Object.assign(make("details",
-        make("summary", make("b", group), ` (${some.length}): ${GROUPS[group]}`),
+        make("summary", make("b", group), `: ${GROUPS[group]}`),
         make("ul", some.map(([, name, words]) => make("li", link(name, `#${name}`), ` ${words}`))),
       ), { open: Boolean(wanted) })));
   };
@@ -245,10 +246,17 @@ function violation({ step, sentence, clause, rule, chapter, cost, verb, contradi
 
 function guide({ question, text, progress, back, answers, beside, what_if, following }) {
   const why = Object.assign(make("p why"), { role: "status" });
-  const answer = (each) => button(each.text, ({ currentTarget }) => {
-    currentTarget.classList.add(each.is_right ? "good" : "bad");
-    fill(why, make("b", each.is_right ? "Right. " : "No. "), each.why);
-  });
+  if (!answers.some((each) => each.why === answered)) answered = null;
+  const answer = (each) => {
+    const choose = () => {
+      answered = each.why;
+      made.classList.add(each.is_right ? "good" : "bad");
+      fill(why, make("b", each.is_right ? "Right. " : "No. "), each.why);
+    };
+    const made = button(each.text, choose);
+    if (each.why === answered) choose();
+    return made;
+  };
   return [
     make("h2", question, progress && make("small", ` ${progress}`)),
     make("p", marked(text, "**", "b")),
