@@ -165,7 +165,7 @@ cli.groups = GROUPS
 cli.common = COMMON
 cli.nested = ("conform",)
 cli.ending = (
-    "Exit codes: 0 as expected; 1 an invariant is broken or an implementation is wrong; 2 bad"
+    "Exit codes: 0 as expected; 1 a broken invariant, a mismatch or an unrecorded change; 2 bad"
     " arguments or input; 3 undecided; 4 a limit was reached; 5 nothing was selected;"
     " 70 internal error."
 )

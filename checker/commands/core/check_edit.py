@@ -176,7 +176,8 @@ class EditCheck:
                 yield f"  and {len(missed) - MOST} more; --format json lists them"
         for each in self.runs:
             if (news := each.near.tally.false_guarantee) is not None:
-                yield f"No harm, but the proof needs another guarantee: {news}."
+                yield "In one run, a message does not keep the guarantee on which the proof relies:"
+                yield f"  {news}."
             yield from each.proof.lines if each.proof else ()
         yield from self._advice()
 

@@ -45,9 +45,16 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     }
     held = [it["step"] for it in results if not it["unknown"] and it["step"] not in refuted]
     left = [name for name in tasks if all(result["step"] != name for result in done)]
-    for law in refuted.values():
-        said = f"No longer proved where {law['refuted']['label']} [{law['clause']}]"
-        return ProofNews("refuted", [said, TOO_NARROW, f"To see the step: {COMMAND}"], held, left)
+    for name, law in refuted.items():
+        condition = law["refuted"]["label"].removeprefix(f"{name}: ")
+        lines = [
+            f'The proof is refuted, at the obligation "{name}". This no longer holds:',
+            f"  {condition} [{law['clause']}]",
+            TOO_NARROW,
+            f"To see the step: {COMMAND}",
+            "What to do then: docs/guides/prove-a-change.md",
+        ]
+        return ProofNews("refuted", lines, held, left)
 
     open_points = [(result["step"], result["unknown"]) for result in results if result["unknown"]]
     if left:

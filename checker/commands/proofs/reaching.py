@@ -51,7 +51,7 @@ class Reached(NamedTuple):
             return
         if self.runs:
             yield f"No harm in {counted(self.runs, 'random run')}. {TOO_NARROW}"
-            yield "To look longer: malachi-model check -x --protocol target"
+            yield "To look longer: malachi-model check -x --protocol target --deep"
         else:
             yield "The state before satisfies the invariant, but it may be one that no run reaches."
         if self.false_guarantee is not None:

@@ -43,7 +43,8 @@ def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> 
     if log.head is not None or promised <= log.edge:
         return None
     name = range_name(range_id)
-    return f"{name} is sealed at {log.edge}, but a client has been told of offset {promised - 1}"
+    sealed = f"the last seal of {name} keeps only the offsets below {log.edge}"
+    return f"{sealed}, but a client has been told of offset {promised - 1}"
 
 
 def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
