@@ -242,6 +242,15 @@ def test_a_closing_levels_the_copies_and_seals_where_a_majority_ends():
     assert node.ignores(Fenced(S0, B2, 12, 2 * SIZE))
 
 
+def test_a_closing_that_has_its_majority_asks_for_no_more_write_backs():
+    """[TGT-18, TGT-19]"""
+    node = working_on(Roll(ROOT), topic(HEAD))
+    node.gets(Fenced(S0, B1, 12, 2 * SIZE))
+    node.gets(Fenced(S0, B3, 11, SIZE))
+
+    assert node.gets(Fenced(S0, B2, 12, 2 * SIZE)) == [Send("v1", RecordSeal(P, S0, 12, 2 * SIZE))]
+
+
 def test_a_fence_counts_for_each_job_that_closes_the_head():
     """[TGT-18]"""
     node = working_on(Describe("t"))

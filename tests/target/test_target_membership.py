@@ -135,6 +135,11 @@ def test_a_membership_brings_back_no_retired_broker_and_no_lost_disk():
     assert node.state.disks["b4"] == new
 
 
+def test_a_vnode_that_has_not_joined_takes_no_membership():
+    """[TGT-59]"""
+    assert listing(name="v2").ignores(Members(JOINED), "v1")
+
+
 def test_a_new_vnode_gets_the_membership_with_its_handover():
     """[TGT-33, TGT-59]"""
     old, new = listing(), listing(name="v2")
