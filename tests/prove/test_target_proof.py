@@ -2,6 +2,7 @@
 
 import json
 import re
+from multiprocessing import get_context
 from random import Random
 from typing import get_args
 
@@ -52,11 +53,13 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
     assert last_proof.LastProof().touched(obligations()) == []
 
 
-@pytest.mark.long
 @pytest.mark.slow
+@pytest.mark.long_except("a vnode gets Forward", "a vnode gets Expire")
 @pytest.mark.parametrize("name", obligations())
 def test_each_obligation_holds_with_five_replicas(name):
-    result = prove_obligation(name, Bounds(replicas=5), timeout=7_200)
+    # In this process, pytest makes a role's failed `assert` print its unknowns, which costs paths.
+    with get_context("spawn").Pool(1) as pool:
+        result = pool.apply(prove_obligation, (name, Bounds(replicas=5), 7_200))
 
     assert (result["unknown"], refuted_by(result)) == (None, [])
 

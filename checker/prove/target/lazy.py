@@ -151,6 +151,15 @@ class AnySet(AbstractSet[object]):
         return frozenset(brokers)
 
 
+class _Reachable(int):
+    """A length that collections of the proof do reach, so `Few` compares with it exactly."""
+
+
+def reachable_length(length: int) -> int:
+    """Mark a length that is within the bounds, such as the number of replicas."""
+    return _Reachable(length) if length > FEW else length
+
+
 class Few(int):
     """The length of a collection that the proof keeps short, although it can be long.
 
