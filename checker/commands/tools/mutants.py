@@ -62,8 +62,9 @@ def mutants(
     """Mutate the reference, and check that an invariant or a test catches each mutant.
 
     MUTANT is a name or a prefix of names, such as `rolling` or `rolling:record_seal`. Without it,
-    all mutants are tried, which can take hours on two cores. Mutants that mypy rejects are
-    left out. Those caught only by a crash or a timeout are counted separately.
+    all mutants are tried, which can take hours. A sample of 100 takes up to 25 minutes on two
+    cores. Mutants that mypy rejects are left out. Those caught only by a crash or a timeout are
+    counted separately.
 
     The command fails if a mutant survives and checker/tools/mutants/survivors.toml gives no reason,
     or if a mutant listed there is caught.
