@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from malachi_model.checker.commands.core import check_run
-from malachi_model.checker.support import edits
+from malachi_model.checker.versions import edits
 from tests.support.ordering import rank_by_changes
 from tests.support.sampling import mark_cases
 

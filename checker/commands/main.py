@@ -200,7 +200,7 @@ def run_command(arguments: Sequence[str]) -> Exit:
     except click.exceptions.Exit as end:
         return Exit(end.exit_code)
     except BaseException as error:  # also SystemExit: a rule must not choose the exit code
-        from malachi_model.checker.support.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.commands.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
 
         report = error_report(error)
         is_unexpected = report.code is Exit.INTERNAL or report.rule is not None

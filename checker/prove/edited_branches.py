@@ -11,11 +11,11 @@ from importlib import import_module
 from unittest.mock import patch
 
 from malachi_model.checker.prove.branches import codes_in
-from malachi_model.checker.support.edit_probes import Probe, unexercised
-from malachi_model.checker.support.recorded_rules import are_rules_edited
-from malachi_model.checker.support.rule_copies import module_of, probe_functions
-from malachi_model.checker.support.rule_edits import RuleEdit, rule_edit
 from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.versions.probes import Probe, unexercised
+from malachi_model.checker.versions.recorded_rules import are_rules_edited
+from malachi_model.checker.versions.rule_copies import module_of, probe_functions
+from malachi_model.checker.versions.rule_edits import RuleEdit, rule_edit
 
 EXERCISED = "exercised"
 """The field of a result that has the probes which its paths have passed."""

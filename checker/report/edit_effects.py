@@ -16,7 +16,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
-from malachi_model.checker.support.edits import Edit, committed_functions
+from malachi_model.checker.versions.edits import Edit, committed_functions
 
 Act = tuple[Stepper, tuple[Any, ...], Task, int | None]
 """An act as `tasks_in` yields it, with the state in which it begins."""

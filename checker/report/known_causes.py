@@ -5,7 +5,7 @@ from malachi_model.checker.model.scopes.naming import parse_name, tolerated_find
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.edit_effects import first_changed_step
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.edits import edited_definitions
+from malachi_model.checker.versions.edits import edited_definitions
 
 
 def may_be_known(scope: Scope) -> bool:

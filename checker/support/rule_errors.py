@@ -45,7 +45,8 @@ def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
 
 def _is_checker(module: str) -> bool:
     """Return whether a module is the checker's, apart from those that supervise the rules."""
-    return module.startswith("checker.") and not module.startswith("checker.support.")
+    supervisors = ("checker.support.", "checker.versions.")
+    return module.startswith("checker.") and not module.startswith(supervisors)
 
 
 def _places(error: BaseException) -> list[Place]:

@@ -293,7 +293,7 @@ def test_the_old_code_runs_though_the_edit_has_removed_a_function_that_it_calls(
 
 def test_every_function_of_the_reference_can_run_its_committed_code(copy):
     program = """
-from checker.support.edits import INSTALLED, committed_functions, edits_between
+from checker.versions.edits import INSTALLED, committed_functions, edits_between
 from checker.model.scopes.scopes import scope_named
 from checker.search.explore import search
 paths = {f"reference/{each.name}": each for each in INSTALLED.glob("reference/*.py")}

@@ -92,7 +92,7 @@ def test_no_module_is_called_by_a_name_that_says_nothing() -> None:
     assert [name_of(path) for path in modules() if path.stem in FORBIDDEN_NAMES] == []
 
 
-CORE = ("support", "search", "model", "report")
+CORE = ("support", "versions", "search", "model", "report")
 
 
 def allowed(table: int) -> dict[str, set[str]]:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from malachi_model.checker.support import recorded_rules
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.recorded_rules import edited_files
+from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.recorded_rules import edited_files
 
 
 @pytest.mark.slow

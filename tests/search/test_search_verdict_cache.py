@@ -358,7 +358,7 @@ def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others)
     parts = {each.relative_to(ROOT / "checker").parts[0] for each in files_in_the_key(runner)}
 
     assert {"search", "model", *others} <= parts
-    assert parts <= {"__init__.py", "support", "search", "model", "report", *others}
+    assert parts <= {"__init__.py", "support", "versions", "search", "model", "report", *others}
 
 
 def test_the_key_has_every_file_of_the_engines():

@@ -13,8 +13,8 @@ from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
-from malachi_model.checker.support.edits import Edit
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions.edits import Edit
 from malachi_model.reference.target import store
 from tests.support.schemas import validator
 

@@ -20,9 +20,9 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.sampling import near_edit
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.support import recorded_rules
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.rule_edits import rule_edit
+from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.rule_edits import rule_edit
 from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow

@@ -13,8 +13,8 @@ from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
 from malachi_model.checker.model.sampling.campaign import TargetSampler
 from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
-from malachi_model.checker.support import edits
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions import edits
 from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Append, Send, Stored
 from tests.support.schemas import validator

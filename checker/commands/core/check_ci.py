@@ -10,6 +10,7 @@ from malachi_model.checker.commands.core import check_report
 from malachi_model.checker.commands.core.check_edit import EditCheck, probe_text
 from malachi_model.checker.commands.core.check_report import Searched, change_messages
 from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
+from malachi_model.checker.commands.error_reports import ErrorReport
 from malachi_model.checker.conform.reports.markdown import (
     ANNOTATIONS,
     LEFT_OUT_BYTES,
@@ -30,10 +31,9 @@ from malachi_model.checker.support.ci_formats import (
     junit_case,
     junit_failure,
 )
-from malachi_model.checker.support.edits import Edit, edits_sentence
-from malachi_model.checker.support.error_reports import ErrorReport
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.edits import Edit, edits_sentence
 from malachi_model.spec.clauses import clauses
 
 Unsearched = Mapping[str, Sequence[str]]

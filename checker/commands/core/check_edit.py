@@ -11,12 +11,12 @@ from malachi_model.checker.commands.core.protocols import Protocol
 from malachi_model.checker.commands.core.random_runs import NearFailure, ShrunkRun
 from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.model.sampling.near_edit import Difference, NearEdit
-from malachi_model.checker.support.edit_probes import Probe, unexercised
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain, progress_line
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.rule_edits import RuleEdit
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.probes import Probe, unexercised
+from malachi_model.checker.versions.rule_edits import RuleEdit
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.proofs.after_edit import ProofNews

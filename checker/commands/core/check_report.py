@@ -31,9 +31,9 @@ from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
-from malachi_model.checker.support import edits
-from malachi_model.checker.support.edits import Edit
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions import edits
+from malachi_model.checker.versions.edits import Edit
 from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:

@@ -19,6 +19,7 @@ from malachi_model.checker.commands.core.protocols import (
     Protocol,
     protocol_of,
 )
+from malachi_model.checker.commands.error_reports import show_error
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import may_harm_more, record_counts
@@ -41,18 +42,17 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
-from malachi_model.checker.support.edits import edited_definitions
-from malachi_model.checker.support.error_reports import show_error
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.recorded_rules import (
+from malachi_model.checker.support.wording import DataFileError, counted
+from malachi_model.checker.versions.edits import edited_definitions
+from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
     edited_files,
     record_rules,
 )
-from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Playing
@@ -283,7 +283,7 @@ class CheckRun(CheckState):
         if not (self.campaigns.begun_here and edited_files()):
             return
         from malachi_model.checker.commands.core.check_edit import EditCheck  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.support.rule_edits import rule_edit  # noqa: PLC0415 - as above
+        from malachi_model.checker.versions.rule_edits import rule_edit  # noqa: PLC0415 - as above
 
         if (edit := rule_edit()) is None:
             return

@@ -10,14 +10,14 @@ from malachi_model.checker.commands.core.check_campaigns import (
     Campaigns,
 )
 from malachi_model.checker.commands.core.protocols import PROTOCOLS, Protocol
+from malachi_model.checker.commands.error_reports import ErrorReport, error_report
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.scopes.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.search.report import Report
-from malachi_model.checker.support.edits import Edit
-from malachi_model.checker.support.error_reports import ErrorReport, error_report
 from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.versions.edits import Edit
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.check_edit import EditCheck

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.sampling.near_edit import Watcher
     from malachi_model.checker.report.expectations import ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
-    from malachi_model.checker.support.rule_edits import RuleEdit
+    from malachi_model.checker.versions.rule_edits import RuleEdit
 
 RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the

@@ -42,11 +42,11 @@ from malachi_model.checker.report.counterexamples import (
 )
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report, Trace
-from malachi_model.checker.support import edits
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.output import progress_line, replace_file
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions import edits
 
 Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
 """Plays samples, and yields the index and the tally of each as it ends."""

@@ -37,7 +37,6 @@ from malachi_model.checker.search.graph import (
 )
 from malachi_model.checker.search.simulation import WalkReport, simulate
 from malachi_model.checker.search.traces import trace_of_moves
-from malachi_model.checker.support import edits
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -51,6 +50,7 @@ from malachi_model.checker.support.output import (
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.watchdog import WATCHDOG
 from malachi_model.checker.support.wording import counted, unknown
+from malachi_model.checker.versions import edits
 
 
 @click.command("simulate")

@@ -24,8 +24,8 @@ from malachi_model.checker.prove.target.large_runs import (
 )
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.rule_edits import rule_edit
 from malachi_model.checker.support.wording import counted, cut_middle
+from malachi_model.checker.versions.rule_edits import rule_edit
 
 NEAR_RUNS = "runs near the edit"
 TOO_NARROW = (

@@ -16,7 +16,7 @@ from malachi_model.checker.model.cluster import cluster, leading
 from malachi_model.checker.model.cluster.state import Setup, Task
 from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.model.sampling.player import Begun, perform_step
-from malachi_model.checker.support.rule_copies import RuleCopy
+from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.spec.values import replace
 

@@ -23,7 +23,7 @@ from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
 from malachi_model.checker.model.sampling.player import Begun, Player, play_as
 from malachi_model.checker.support.differences import Names, differences, shown
-from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 STEPS_BACK = (0, 0, 0, 1, 2, 4, 8)

@@ -30,7 +30,7 @@ from malachi_model.checker.model.sampling.replaying import (
     replay_on_recorded_rules,
 )
 from malachi_model.checker.model.sampling.shrinking import script_of
-from malachi_model.checker.support.recorded_rules import are_rules_edited
+from malachi_model.checker.versions.recorded_rules import are_rules_edited
 
 
 class Excused(NamedTuple):

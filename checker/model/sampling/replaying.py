@@ -23,7 +23,7 @@ from malachi_model.checker.support.output import complain
 PROGRAM = f"""
 import sys
 sys.path[:] = sys.argv[1:]
-from malachi_model.checker.support.recorded_rules import import_recorded_rules
+from malachi_model.checker.versions.recorded_rules import import_recorded_rules
 import_recorded_rules()
 from {__name__} import serve_replays
 serve_replays()

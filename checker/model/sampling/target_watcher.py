@@ -43,8 +43,8 @@ from malachi_model.checker.model.sampling.step_differences import (
     result_of,
 )
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.rule_copies import RuleCopy
-from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.checker.versions.rule_copies import RuleCopy
+from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
 from malachi_model.reference.target.messages import Sends

@@ -12,7 +12,7 @@ from inspect import getsource, isclass, isfunction, unwrap
 from types import CodeType, FunctionType, ModuleType
 
 from malachi_model.checker.prove.target.lazy import FEW
-from malachi_model.checker.support.definitions import definitions
+from malachi_model.checker.versions.definitions import definitions
 from malachi_model.reference import target
 from malachi_model.reference.target import ring
 

@@ -16,11 +16,11 @@ from typing import Any
 from malachi_model.checker.prove.target.sampling import Sample
 from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.definitions import definitions, hash_of_tree, parse_stripped
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.recorded_rules import TARGET, current_sources
-from malachi_model.checker.support.rule_copies import PACKAGE, module_of
-from malachi_model.checker.support.rule_edits import used_by_modules
+from malachi_model.checker.versions.definitions import definitions, hash_of_tree, parse_stripped
+from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
+from malachi_model.checker.versions.rule_copies import PACKAGE, module_of
+from malachi_model.checker.versions.rule_edits import used_by_modules
 
 PATH = Path(__file__).with_suffix(".json")
 _FILES = (

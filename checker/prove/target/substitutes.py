@@ -25,7 +25,7 @@ from malachi_model.checker.prove.target.narrowing import Varies
 from malachi_model.checker.prove.target.parts import named_for_a_part
 from malachi_model.checker.prove.target.records import Chunk, Records, Requests
 from malachi_model.checker.prove.target.typed import field_types, special_methods
-from malachi_model.checker.support.definitions import hash_of_tree, parse_stripped
+from malachi_model.checker.versions.definitions import hash_of_tree, parse_stripped
 from malachi_model.reference import controlplane, target
 from malachi_model.reference.target import placement, values
 from malachi_model.reference.target.messages import Send

@@ -18,9 +18,9 @@ from tokenize import open as open_source
 from typing import Literal
 
 from malachi_model.checker.support.checkouts import FOLDERS
-from malachi_model.checker.support.definitions import Definition, definitions, parse_stripped
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.results import SIDES, Gap, Subject
+from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
 from malachi_model.old_names import MOVED
 
 PACKAGE = "malachi_model"

@@ -41,7 +41,7 @@ WEB = Path(__file__).parent / "web"
 STAND_INS = {
     "malachi_model/__init__.py": "",
     # A browser cannot start the process that plays the recorded rules.
-    "malachi_model/checker/support/recorded_rules.py": "def are_rules_edited(): return False",
+    "malachi_model/checker/versions/recorded_rules.py": "def are_rules_edited(): return False",
     "resource.py": "",
     "click.py": "class ClickException(Exception): ...\n",
     "orjson.py": (

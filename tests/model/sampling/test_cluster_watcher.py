@@ -16,8 +16,8 @@ from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.near_edit import Trial, Turn
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.shrinking import script_of
-from malachi_model.checker.support.recorded_rules import current_sources
-from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.checker.versions.recorded_rules import current_sources
+from malachi_model.checker.versions.rule_edits import RuleEdit
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 
-from malachi_model.checker.support import bases, checkouts
+from malachi_model.checker.support import checkouts
 from malachi_model.checker.support.checkouts import FOLDERS, differing_file
-from malachi_model.checker.support.edits import edited_definitions
+from malachi_model.checker.versions import bases
+from malachi_model.checker.versions.edits import edited_definitions
 
 RULES = "reference/target/rules.py"
 TEXT = "def first():\n    return 1\ndef second():\n    return 2\n"

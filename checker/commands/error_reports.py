@@ -4,12 +4,12 @@ from dataclasses import dataclass
 
 import click
 
-from malachi_model.checker.support import edits
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.exits import CommandError, Exit, error_line
 from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.versions import edits
 
 
 @dataclass(frozen=True, slots=True)

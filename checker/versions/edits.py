@@ -9,9 +9,9 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.support.bases import LAST_COMMIT, Base, bases, git
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.versions.bases import LAST_COMMIT, Base, bases, git
+from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
 
 WATCHED = ("spec/*.py", "reference/*.py", "checker/model/*.py")
 """The files in which edits are looked for, as patterns of git: `*` also matches folders."""

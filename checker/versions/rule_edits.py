@@ -7,17 +7,17 @@ from copy import deepcopy
 from functools import cache, cached_property
 from typing import NamedTuple
 
-from malachi_model.checker.support.bases import Base
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.definitions import Definition, definitions, parse_stripped
-from malachi_model.checker.support.edit_probes import Probe, Prober
-from malachi_model.checker.support.edits import Edit, edits_between
-from malachi_model.checker.support.recorded_rules import (
+from malachi_model.checker.versions.bases import Base
+from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.versions.edits import Edit, edits_between
+from malachi_model.checker.versions.probes import Probe, Prober
+from malachi_model.checker.versions.recorded_rules import (
     current_sources,
     edited_files,
     recorded_sources,
 )
-from malachi_model.checker.support.rule_copies import RuleCopy, module_of
+from malachi_model.checker.versions.rule_copies import RuleCopy, module_of
 
 RECORD = Base(INSTALLED, "HEAD", "the rules were recorded")
 CLAUSE = re.compile(r"[A-Z]{3}-\d+")

@@ -16,8 +16,8 @@ from importlib import import_module
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
 
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.definitions import parse_stripped
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.versions.definitions import parse_stripped
 
 PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
 TARGET = "target/"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.support.edits import edits_between
+from malachi_model.checker.versions.edits import edits_between
 
 OLD = '''import os
 LIMIT = 1

@@ -14,7 +14,7 @@ from types import ModuleType
 from typing import Any, TypeVar
 
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.edit_probes import DECIDE, NOTE
+from malachi_model.checker.versions.probes import DECIDE, NOTE
 
 PACKAGE = "malachi_model.reference"
 SHARE, MEMBER = "__share__", "__member__"

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.support.edit_probes import unexercised
-from malachi_model.checker.support.recorded_rules import current_sources
-from malachi_model.checker.support.rule_edits import RuleEdit
+from malachi_model.checker.versions.probes import unexercised
+from malachi_model.checker.versions.recorded_rules import current_sources
+from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.reference.target import closing, store, vnode
 from malachi_model.reference.target.values import Disk, Segment
 from malachi_model.spec.maps import Map

@@ -1,0 +1,1 @@
+"""Versions of the rules: how they are recorded, compared, loaded and probed."""
