@@ -14,8 +14,17 @@ CHAPTERS = (
     *("repairs", TARGET),
 )
 """In reading order; each is the name of a page beside this module."""
+TARGET_PAGES = tuple(
+    f"{TARGET}/{name}"
+    for name in (
+        *("model", "store", "closing", "vnode", "membership", "frontend", "coordinator"),
+        *("operating", "guarantees", "liveness", "values", "messages", "differences"),
+    )
+)
+"""The pages that follow the first page of the target's chapter, in reading order."""
 
 _HEADINGS = re.compile(r"^(?=#{1,3} )", re.MULTILINE)
+_CLAUSE = re.compile(r"### [A-Z]+-\d+ ")
 _ITEMS = re.compile(r"\n(?=- |\d+\. )")
 _TRAILER = re.compile(r"(Functions|Commands|Replies|Properties): ([^.]+)\.")
 
@@ -34,25 +43,32 @@ class Clause:
     commands: tuple[str, ...]
     replies: tuple[str, ...]
     properties: tuple[str, ...]
+    page: str
+    """The name of the page that has it, such as `rolling` or `target/store`."""
     chapter: str
 
 
 @cache
 def clauses() -> tuple[Clause, ...]:
     """Return all clauses, in reading order."""
-    return tuple(clause for chapter in CHAPTERS for clause in clauses_of(chapter, page(chapter)))
+    names = (name for chapter in CHAPTERS for name in pages_of(chapter))
+    return tuple(clause for name in names for clause in clauses_of(name, page(name)))
+
+
+def pages_of(chapter: str) -> tuple[str, ...]:
+    """Return the names of a chapter's pages, in reading order."""
+    return (chapter, *TARGET_PAGES) if chapter == TARGET else (chapter,)
 
 
 def page(name: str) -> str:
-    """Return the text of a page: a chapter, or `index`."""
+    """Return the text of a page, such as `index`, `rolling` or `target/store`."""
     return files("malachi_model.spec").joinpath(f"{name}.md").read_text(encoding="utf-8-sig")
 
 
-def clauses_of(chapter: str, text: str) -> tuple[Clause, ...]:
-    """Parse the clauses in the text of a chapter."""
-    return tuple(
-        _clause(chapter, section) for section in _HEADINGS.split(text) if section.startswith("### ")
-    )
+def clauses_of(page_name: str, text: str) -> tuple[Clause, ...]:
+    """Parse the clauses in the text of a page."""
+    sections = _HEADINGS.split(text)
+    return tuple(_clause(page_name, section) for section in sections if _CLAUSE.match(section))
 
 
 def clause_of(clause_id: str) -> Clause:
@@ -75,7 +91,7 @@ def _unwrapped(paragraph: str) -> str:
     return "\n".join(" ".join(item.split()) for item in _ITEMS.split(paragraph))
 
 
-def _clause(chapter: str, section: str) -> Clause:
+def _clause(page_name: str, section: str) -> Clause:
     heading, *paragraphs = map(_unwrapped, section.strip().split("\n\n"))
     clause_id, _, title = heading.removeprefix("### ").partition(" ")
     trailer = paragraphs.pop() if _TRAILER.match(paragraphs[-1]) else ""
@@ -89,5 +105,6 @@ def _clause(chapter: str, section: str) -> Clause:
         commands=names.get("Commands", ()),
         replies=names.get("Replies", ()),
         properties=names.get("Properties", ()),
-        chapter=chapter,
+        page=page_name,
+        chapter=page_name.partition("/")[0],
     )

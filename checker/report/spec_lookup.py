@@ -15,7 +15,15 @@ from typing import Any
 
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import unknown
-from malachi_model.spec.clauses import CHAPTERS, TARGET, Clause, clauses, page
+from malachi_model.spec.clauses import (
+    CHAPTERS,
+    TARGET,
+    TARGET_PAGES,
+    Clause,
+    clauses,
+    page,
+    pages_of,
+)
 
 PAGES = ("index", *CHAPTERS, "properties")
 """The pages of the specification, in reading order."""
@@ -58,7 +66,7 @@ class UnknownNameError(CommandError):
 def find(name: str) -> LookupResult:
     """Look up a name in the specification. An unknown name raises `UnknownNameError`."""
     wanted = name.removesuffix(".md").strip(":`")
-    if wanted.lower() in PAGES:
+    if wanted.lower() in (*PAGES, *TARGET_PAGES):
         return _page_result(wanted.lower())
     for clause in clauses():
         if clause.id == wanted.upper():
@@ -127,7 +135,7 @@ def _is_ordinary_word(word: str) -> bool:
 
 def names() -> tuple[str, ...]:
     """Return every name that can be looked up, without duplicates."""
-    found = [*PAGES, *properties()]
+    found = [*PAGES, *TARGET_PAGES, *properties()]
     for clause in clauses():
         found += [clause.id, *clause.functions, *clause.commands, *clause.replies]
     return tuple(dict.fromkeys([*found, *glossary(), *quoted_names()]))
@@ -195,8 +203,10 @@ def spellings(name: str) -> Iterator[str]:
 
 
 def _page_result(name: str) -> LookupResult:
-    """Return the lookup result for a page of the specification: its text and its clauses."""
-    return LookupResult(name, "page", page(name), tuple(c for c in clauses() if c.chapter == name))
+    """Return the lookup result for a chapter or one of its pages: its text and its clauses."""
+    pages = pages_of(name)
+    text = "\n".join(map(page, pages))
+    return LookupResult(name, "page", text, tuple(c for c in clauses() if c.page in pages))
 
 
 def _clauses_with_name_in(listed: str, name: str) -> tuple[Clause, ...]:

@@ -27,7 +27,8 @@ from malachi_model.checker.commands.main import cli
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
+TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
 SOURCES = ("spec", "reference", "checker", "src")
 FOLDERS = (*SOURCES, "tests", "bench", "docs", "diagrams", ".ci")
 

@@ -192,9 +192,10 @@ def test_a_clause_is_read_with_all_its_parts() -> None:
         commands=(),
         replies=("eof",),
         properties=("S1", "P2"),
+        page="chapter",
         chapter="chapter",
     )
-    assert second == Clause("XYZ-2", "No", "No.", "", (), (), (), (), "chapter")
+    assert second == Clause("XYZ-2", "No", "No.", "", (), (), (), (), "chapter", "chapter")
 
 
 def test_a_list_in_a_clause_keeps_a_line_for_each_item() -> None:

@@ -1,4 +1,4 @@
-"""What `spec/target.md` derives from the code: three tables, and its pictures."""
+"""What the target's chapter derives from the code: three tables, and its pictures."""
 
 import ast
 import inspect
@@ -15,7 +15,7 @@ from malachi_model.reference.target import messages
 from tests.support.target_pictures import PICTURES
 
 ROOT = Path(__file__).parents[2]
-CHAPTER = ROOT / "spec/target.md"
+CHAPTER = ROOT / "spec/target"
 ROLES = ROOT / "reference/target"
 RECEIVERS = {
     "store": messages.ToStore,
@@ -90,27 +90,36 @@ def invariant_rows(invariants) -> list[tuple[str, ...]]:
     ]
 
 
-def with_table(text: str, heading: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
-    """Replace the table whose first column has this heading."""
+def with_table(page: Path, heading: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
+    """Return a page's text, with new rows in the table whose first column has this heading."""
     lines = [heading, ("---",) * len(heading), *rows]
     table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-    text, count = re.subn(rf"(?m)^\| {heading[0]} \|.*\n(?:\|.*\n)*", lambda _: table, text)
-    assert count == 1, f"the chapter has {count} tables that begin with {heading[0]!r}"
+    pattern = rf"(?m)^\| {heading[0]} \|.*\n(?:\|.*\n)*"
+    text, count = re.subn(pattern, lambda _: table, page.read_text("utf-8"))
+    assert count == 1, f"{page.name} has {count} tables that begin with {heading[0]!r}"
     return text
 
 
-def current_chapter() -> str:
-    """Return the chapter, with its derived tables as the code has them now."""
-    text = CHAPTER.read_text("utf-8")
-    columns = ("message", "from", "to", "fields", "meaning", "guarantee")
-    text = with_table(text, columns, message_rows())
-    for kind, invariants in (("safety", SAFETY_INVARIANTS), ("service", SERVICE_INVARIANTS)):
-        heading = (f"{kind} invariant", "what holds", "clauses")
-        text = with_table(text, heading, invariant_rows(invariants))
-    return text
+def derived_pages() -> dict[Path, str]:
+    """Return the pages that have a derived table, with that table as the code has it now."""
+    tables = {
+        "messages.md": (
+            ("message", "from", "to", "fields", "meaning", "guarantee"),
+            message_rows(),
+        ),
+        "guarantees.md": (
+            ("safety invariant", "what holds", "clauses"),
+            invariant_rows(SAFETY_INVARIANTS),
+        ),
+        "liveness.md": (
+            ("service invariant", "what holds", "clauses"),
+            invariant_rows(SERVICE_INVARIANTS),
+        ),
+    }
+    return {CHAPTER / name: with_table(CHAPTER / name, *table) for name, table in tables.items()}
 
 
 def derived_files() -> dict[Path, str]:
-    """Return the chapter and its pictures, each by its path, as `make record` writes them."""
+    """Return the derived pages and the pictures, each by its path, as `make record` writes them."""
     pictures = {ROOT / f"spec/pictures/target-{name}.svg": draw for name, draw in PICTURES.items()}
-    return {CHAPTER: current_chapter(), **{path: draw() for path, draw in pictures.items()}}
+    return {**derived_pages(), **{path: draw() for path, draw in pictures.items()}}

@@ -1,4 +1,4 @@
-"""The sequence diagrams of `spec/target.md`. Each is drawn from a judged run of the roles."""
+"""The sequence diagrams of the target's chapter. Each is drawn from a judged run of the roles."""
 
 from contextlib import contextmanager
 

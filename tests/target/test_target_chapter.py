@@ -1,4 +1,4 @@
-"""`spec/target.md` says what the code has: its messages, values, states, numbers and pictures."""
+"""The target's chapter says what the code has: messages, values, states, numbers and pictures."""
 
 import re
 from dataclasses import fields
@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.network import service
+from malachi_model.checker.report.spec_lookup import find
 from malachi_model.reference.hashing import phash2
 from malachi_model.reference.target import messages, values
 from malachi_model.reference.target.coordinator import Coordinator
@@ -15,10 +16,10 @@ from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.jobs import Job
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.vnode import Vnode
-from malachi_model.spec.clauses import TARGET, clauses, page
-from tests.support.target_chapter import derived_files
+from malachi_model.spec.clauses import TARGET, TARGET_PAGES, clauses, page, pages_of
+from tests.support.target_chapter import CHAPTER, derived_files
 
-TEXT = page(TARGET)
+TEXT = "\n".join(map(page, pages_of(TARGET)))
 
 
 def table(heading):
@@ -41,7 +42,19 @@ def test_the_derived_tables_and_the_pictures_are_current():
     outdated = [path.name for path, text in files.items() if path.read_text("utf-8") != text]
 
     assert not outdated, "run `make record`"
-    assert set(re.findall(r"\(pictures/(.*)\)", TEXT)) == {it.name for it in files} - {"target.md"}
+    shown = set(re.findall(r"pictures/(.*)\)", TEXT))
+    assert shown == {path.name for path in files if path.suffix == ".svg"}
+
+
+def test_each_page_of_the_chapter_is_read_and_its_first_page_links_to_it():
+    assert {f"{TARGET}/{path.stem}" for path in CHAPTER.glob("*.md")} == set(TARGET_PAGES)
+    assert [name for name in TARGET_PAGES if f"]({name}.md" not in page(TARGET)] == []
+
+
+def test_the_chapter_and_each_of_its_pages_can_be_looked_up():
+    assert find(TARGET).text == TEXT
+    assert find("target/closing").text == page("target/closing")
+    assert [clause.id for clause in find("target/closing").clauses] == ["TGT-18", "TGT-19"]
 
 
 @pytest.mark.parametrize("role", [Store, Vnode, Frontend, Coordinator])
@@ -99,7 +112,7 @@ def test_each_message_is_named_in_a_clause():
 def test_the_printed_hash_is_the_portable_hash():
     """[PLC-21] People port the chapter's function, and test their port on its table."""
     printed = {}
-    exec(re.search(r"(?s)```python\n(.*?)```", TEXT)[1], printed)  # noqa: S102
+    exec(re.search(r"(?s)```python\n(.*?)```", page("target/values"))[1], printed)  # noqa: S102
     keys = [bytes(range(256 - length, 256)) for length in range(40)]
     special = {"missing": None, "empty": b""}
     examples = {special.get(key, key.strip("`").encode()): int(it) for key, it in table("key")}

@@ -57,7 +57,7 @@ LOG_LINES = 10
 OLD_REVISION = (
     "note: this is revision 1 of the protocol. Even a correct program can leave a head that nobody "
     "can close, sweep a last copy, fail to read half of a split, and pass records in silence. "
-    'See "From revision 1" in spec/target.md.'
+    "See docs/reference/revisions.md."
 )
 
 

@@ -14,7 +14,7 @@ from malachi_model.checker.commands.options import format_option_for
 from malachi_model.checker.report.spec_lookup import PAGES, LookupResult, find_all, names
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import is_terminal, say, write_json
-from malachi_model.spec.clauses import Clause, clauses
+from malachi_model.spec.clauses import Clause, clauses, pages_of
 
 Form = Literal["text", "json", "markdown", "html"]
 
@@ -111,6 +111,7 @@ def table_of_contents() -> str:
     for name in PAGES:
         count = sum(clause.chapter == name for clause in clauses())
         lines.append(f"- `{name}`" + (f": {count} clauses" if count else ""))
+        lines += [f"  - `{part}`" for part in pages_of(name)[1:]]
     for kind in ("functions", "commands", "replies"):
         named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
         lines += ["", f"{kind.capitalize()}: {_with_commas(named)}."]

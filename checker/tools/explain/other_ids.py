@@ -116,7 +116,7 @@ def describe_clause(name: str) -> Facts:
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
     judges = target_invariants_of(name) if clause.chapter == TARGET else invariants_of_clause(name)
     yield "invariants", ", ".join(judges) or "none; tests check this clause"
-    yield "more", f"malachi-model spec {clause.chapter}"
+    yield "more", f"malachi-model spec {clause.page}"
 
 
 def target_defect_names() -> Iterator[str]:

@@ -45,7 +45,7 @@ class ShownViolation:
     clause: str
     rule: str
     """The sentence of the clause that is violated."""
-    chapter: str
+    page: str
     cost: str
     verb: str = "breaks"
     contradicts: tuple[tuple[int, str], ...] = ()
@@ -185,5 +185,5 @@ def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") 
     if clause is None:
         return ShownViolation(step, sentence, name, "", "", "", verb)
     return ShownViolation(
-        step, sentence, name, clause.sentence, clause.chapter, user_impact(clause), verb
+        step, sentence, name, clause.sentence, clause.page, user_impact(clause), verb
     )

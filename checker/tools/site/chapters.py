@@ -9,7 +9,7 @@ from malachi_model.checker.report.stories import Story
 from malachi_model.checker.tools.site import elements
 from malachi_model.checker.tools.site.elements import Inline, code, link, source_link
 from malachi_model.checker.tools.traceability.clauses import ClauseRow
-from malachi_model.spec.clauses import Clause
+from malachi_model.spec.clauses import TARGET, Clause, clauses
 
 TESTS = 3
 """The most tests that are listed beside a clause."""
@@ -32,6 +32,20 @@ def annotate_clauses(
         section["classes"].append("clause")
         section.append(nodes.container("", *body, classes=["statement"]))
         section.append(elements.definition_list(_clause_links(row, told), "evidence no-search"))
+
+
+def list_target_clauses(document: nodes.document) -> None:
+    """End the first page of the target's chapter with a link to each of its rules.
+
+    Each item has the rule's anchor, so that an address such as `target.html#TGT-8` leads there.
+    """
+    items = {
+        clause.id: [link(f"{clause.id} {clause.title}", f"{clause.page}.html#{clause.id}")]
+        for clause in clauses()
+        if clause.chapter == TARGET
+    }
+    listed = elements.section("All rules", elements.bullets(items))
+    next(document.findall(nodes.section)).append(listed)
 
 
 def _name_links(clause: Clause) -> Iterator[Inline]:

@@ -12,10 +12,10 @@ from malachi_model.checker.report.spec_lookup import PAGES
 from malachi_model.checker.report.stories import Story
 from malachi_model.checker.tools.site import evidence, manual
 from malachi_model.checker.tools.site.book import Book, LinkTarget, Sidebar, SitePage
-from malachi_model.checker.tools.site.chapters import annotate_clauses
+from malachi_model.checker.tools.site.chapters import annotate_clauses, list_target_clauses
 from malachi_model.checker.tools.site.elements import link, paragraph, section
 from malachi_model.checker.tools.traceability.clauses import ClauseRow, available_rows
-from malachi_model.spec.clauses import clauses
+from malachi_model.spec.clauses import TARGET, TARGET_PAGES, clauses
 
 PICTURES = {
     "index": "life-of-segment",
@@ -43,9 +43,10 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
     rows, graphs = available_rows(), {each.name: each for each in drawings()}
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(ROOT)}
     pages["index"] = SitePage("README.md", _link_lessons)
-    for name in PAGES:
+    for name in (*PAGES, *TARGET_PAGES):
         extend = partial(_extend_chapter, rows, told, graphs.get(PICTURES.get(name, "")))
         pages[manual.page_name(f"spec/{name}.md")] = SitePage(f"spec/{name}.md", extend)
+    pages[TARGET] = SitePage(f"spec/{TARGET}.md", list_target_clauses)
     generated: dict[str, Callable[[], nodes.section]] = {
         "lessons": evidence.explorer_page,
         "names": evidence.names_page,
@@ -61,9 +62,7 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
     pages |= {
         name: SitePage(extend=partial(_append_generated, make)) for name, make in generated.items()
     }
-    entries = {
-        each.id: LinkTarget(each.title, f"{each.chapter}.html#{each.id}") for each in clauses()
-    }
+    entries = {each.id: LinkTarget(each.title, f"{each.page}.html#{each.id}") for each in clauses()}
     entries |= {
         name: LinkTarget(story.record.title, f"{name}.html") for name, story in told.items()
     }

@@ -28,7 +28,7 @@ def traceability_rows(table: Sequence[ClauseRow]) -> Iterator[TableRow]:
     """Yield a table row for each clause, with its code, tests, invariants and defects."""
     for row in table:
         title, *columns = row_cells(row)
-        link = f"{row.clause.chapter}.html#{row.clause.id}"
+        link = f"{row.clause.page}.html#{row.clause.id}"
         yield TableRow(title, tuple(columns), row.clause.id, link)
 
 
@@ -65,7 +65,7 @@ def name_rows() -> Iterator[TableRow]:
             yield TableRow(name, (("a page",),), name, f"{page}.html")
             continue
         first = found.clauses[0] if found.clauses else None
-        link = "" if first is None else f"{first.chapter}.html#{first.id}"
+        link = "" if first is None else f"{first.page}.html#{first.id}"
         said = tuple(f"{clause.id} {clause.title}" for clause in found.clauses)
         said = (found.text.replace("*", ""), *said) if found.kind == "noun" else said
         yield TableRow(name, (said,), name, link)
@@ -96,7 +96,7 @@ def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
             tuple(_result_cell_lines(run, clause.id, about.get(clause.id, set()))) for run in runs
         ]
         if any(cell != ("not tested",) for cell in told):
-            link = f"{clause.chapter}.html#{clause.id}"
+            link = f"{clause.page}.html#{clause.id}"
             yield TableRow(f"{clause.id} {clause.title}", tuple(told), clause.id, link)
 
 

@@ -133,7 +133,7 @@ def test_the_site_has_the_whole_plan():
 
 
 def test_the_manual_gives_a_repair_no_other_number_and_shows_the_steps_in_order():
-    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "spec").glob("*.md")]
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "spec").rglob("*.md")]
     text = "\n".join(each.read_text("utf-8") for each in pages)
     headings = [PLAN[name] for _, name in re.findall(rf"(?m)^{NUMBERED} \(REP", text)]
 

@@ -323,12 +323,22 @@ def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
 @slow
 def test_every_clause_is_in_its_chapter_word_for_word(whole):
     for clause in clauses():
-        page = parsed(whole / f"{clause.chapter}.html")
+        page = parsed(whole / f"{clause.page}.html")
         plain = str.maketrans("", "", "`* \n")
 
         assert clause.id in page.ids
         why = re.sub(r"(?m)^(?:-|\d+\.) ", "", clause.why)  # the browser draws a list's marks
         assert (clause.sentence + why).translate(plain) in page.words.translate(plain)
+
+
+@slow
+def test_the_first_page_of_the_target_has_the_anchor_of_each_of_its_rules(whole):
+    page = parsed(whole / "target.html")
+
+    for clause in clauses():
+        if clause.chapter == "target":
+            assert clause.id in page.ids
+            assert f"{clause.page}.html#{clause.id}" in page.links
 
 
 @slow

@@ -235,12 +235,12 @@ function allValues({ values }) {
     make("dl", Object.entries(values).map(([name, value]) => [make("dt", name), make("dd", value)])));
 }
 
-function violation({ step, sentence, clause, rule, chapter, cost, verb, contradicts }) {
+function violation({ step, sentence, clause, rule, page, cost, verb, contradicts }) {
   return make("div violation",
     make("p", make("b", `Step ${step} ${verb}: ${sentence}`)),
     contradicts.map(([at, label]) => make("p", button(`It contradicts step ${at}: ${label}`, () => go({ at })))),
     cost && make("p", make("b", "What it can cost: "), cost),
-    make("p clause", engine.site && chapter ? link(clause, `${engine.site}${chapter}.html#${clause}`) : clause,
+    make("p clause", engine.site && page ? link(clause, `${engine.site}${page}.html#${clause}`) : clause,
       ": ", prose(rule)));
 }
 

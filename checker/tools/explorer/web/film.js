@@ -100,9 +100,9 @@ function showReasons({ frame, arrived, reasons, effect, is_at_rest, is_midway })
 }
 
 function reason({ sentence, clauses, guards, place, code, is_defect }, index) {
-  const clause = ({ id, title, sentence, why, chapter }) => button([make("b", id), ` ${title}`], () =>
+  const clause = ({ id, title, sentence, why, page }) => button([make("b", id), ` ${title}`], () =>
     openText(`${id} ${title}`, make("p", make("b", prose(sentence))), why.split("\n").map((each) => make("p", prose(each))),
-      engine.site && link("Read it in the chapter", `${engine.site}${chapter}.html#${id}`)), "cite");
+      engine.site && link("Read it in the chapter", `${engine.site}${page}.html#${id}`)), "cite");
   const source = () => openText(place, make("p", "The marked lines ran in this step."),
     make("pre", code.map(([line, hasRun]) => make(hasRun ? "mark" : "span", `${line}\n`))));
   // The chief reason gets the whole sentence of its clause, if it has only one.
