@@ -108,11 +108,11 @@ def derived_pages() -> dict[Path, str]:
             message_rows(),
         ),
         "guarantees.md": (
-            ("safety invariant", "what holds", "clauses"),
+            ("safety invariant", "what holds", "rules"),
             invariant_rows(SAFETY_INVARIANTS),
         ),
         "liveness.md": (
-            ("service invariant", "what holds", "clauses"),
+            ("liveness invariant", "what holds", "rules"),
             invariant_rows(SERVICE_INVARIANTS),
         ),
     }

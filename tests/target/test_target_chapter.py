@@ -121,7 +121,7 @@ def test_the_printed_hash_is_the_portable_hash():
     assert examples == {key: phash2(key, 2**32) for key in {*examples, *special.values()}}
 
 
-def test_service_is_promised_after_the_rounds_that_the_judge_waits():
+def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
     assert f"After {service.RECOVERY_ROUNDS} rounds" in TEXT
     assert f"After `grace` and {service.BACKLOG_ROUNDS} more rounds" in TEXT
     assert f"one of {service.TRIES} tries" in TEXT
