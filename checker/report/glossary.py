@@ -1,12 +1,15 @@
-"""Reads the definitions of words from the manual and the specification, for `explain`."""
+"""Reads the definitions of words for `explain`, from the manual and from `glossary.toml`."""
 
 import re
+import tomllib
 from collections.abc import Iterator, Mapping
 from functools import cache
+from pathlib import Path
 
 from malachi_model.checker.report.citations import ROOT
 
 CONCEPTS = "docs/guides/concepts.md"
+MORE_WORDS = Path(__file__).with_suffix(".toml")
 OVERVIEW = "spec/index.md"
 LIVE = "docs/reference/live.md"
 PROMISES = "docs/reference/promises.md"
@@ -51,23 +54,38 @@ def italic_terms(file: str) -> Iterator[tuple[str, str]]:
             yield term, strip_markdown(line.removeprefix("- "))
 
 
+def concepts() -> Iterator[tuple[str, str]]:
+    """Yield each word of the Concepts guide with its meaning."""
+    for row in table_rows(CONCEPTS, "word"):
+        for word in row["word"].split(", "):
+            yield word, row["meaning"]
+
+
+def more_words(table: str) -> Iterator[tuple[str, str]]:
+    """Yield each word in one table of `glossary.toml` with its value."""
+    for words, value in tomllib.loads(MORE_WORDS.read_text("utf-8"))[table].items():
+        for word in words.split(", "):
+            yield word, value
+
+
 @cache
 def word_definitions() -> Definitions:
     """Return the definition of each word.
 
-    It comes from the first of these that has the word: the tables of the Concepts guide, the terms
-    of the protocol's overview, and the paragraph of the manual that sets the word in italics.
+    It comes from the first of these that has the word: the Concepts guide, `glossary.toml`, and the
+    paragraph of the specification or the manual that sets the word in italics.
     """
-    pages = sorted(each.relative_to(ROOT).as_posix() for each in (ROOT / "docs").rglob("*.md"))
-    concepts = (
-        (word, row["meaning"], CONCEPTS)
-        for row in table_rows(CONCEPTS, "word")
-        for word in row["word"].split(", ")
-    )
-    terms = ((term, text, page) for page in (OVERVIEW, *pages) for term, text in italic_terms(page))
     found: dict[str, tuple[tuple[str, str], ...]] = {}
-    for word, meaning, page in (*concepts, *terms):
-        found.setdefault(word.lower(), (("it means", meaning), ("defined in", page)))
+    for word, meaning in concepts():
+        found[word] = (("it means", meaning), ("defined in", CONCEPTS))
+    for word, meaning in more_words("definitions"):
+        found[word] = (("it means", meaning),)
+    for word, term in more_words("synonyms"):
+        found[word] = (("another word for", term), *found[term])
+    pages = [*sorted((ROOT / "spec").rglob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+    for page in (each.relative_to(ROOT).as_posix() for each in pages):
+        for term, paragraph in italic_terms(page):
+            found.setdefault(term.lower(), (("it means", paragraph), ("defined in", page)))
     return found
 
 
