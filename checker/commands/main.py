@@ -60,22 +60,22 @@ PLACES = {
 
 GROUPS = MappingProxyType(
     {
-        "Learn either design": {
+        "Learn a protocol": {
             "explore": "Take a lesson, or step through a protocol in a browser.",
-            "explain": "Explain any id: a clause, invariant, hole, defect or scope.",
+            "explain": "Explain a term, or the id of a rule, invariant, bug or scope.",
             "spec": "Read or search the specification.",
-            "site": "Write the specification and the manual as a web site.",
+            "site": "Build the specification and the manual as a web site.",
         },
-        "Check a change of either": {
-            "check": "Search small clusters and play random runs, for broken invariants.",
+        "Check a change to a protocol": {
+            "check": "Look for invariant violations, by exhaustive search and random runs.",
             "compare": "Show how two versions of the specification differ.",
             "prove": "Prove invariants for every offset and size, with Z3.",
-            "simulate": "Play random runs of whole clusters, or walks through one scope.",
-            "scopes": "List the scopes that `check` can search, with their sizes.",
+            "simulate": "Check the invariants in random runs of a simulated cluster.",
+            "scopes": "List the small clusters (scopes) that `check` can search.",
         },
         "Test an implementation": {
-            "conform": "Test a role of the target, or a frontend or cluster of Malachi.",
-            "judge": "Judge a case, a recording, a client history or a log.",
+            "conform": "Test your own node or running cluster against the specification.",
+            "judge": "Check a saved run, a client history or an event log.",
         },
         "For Malachi only": {
             "findings": "List the bugs that Malachi has today, the worst first.",
@@ -87,8 +87,8 @@ GROUPS = MappingProxyType(
             "schema": "Print the JSON Schema of a file format or an output.",
         },
         "For maintainers": {
-            "defects": "Seed each defect, and show which invariant catches it.",
-            "mutants": "Mutate the reference, and check that each mutant is caught.",
+            "defects": "Inject bugs on purpose, and show which invariant catches each.",
+            "mutants": "Make small changes to the code, and check that each is caught.",
             "draw": "Write every generated picture as a file.",
         },
     }
@@ -111,7 +111,7 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 INTRODUCTION = """An executable specification of the Malachi log broker, with a model checker.
 
 \b
-To learn, change or build the target protocol, a new design:
+To learn, change or implement the target protocol, which is our new design:
   malachi-model explore
   malachi-model check --protocol target
   malachi-model conform run --role store -- PROGRAM
@@ -122,8 +122,9 @@ To check Malachi as it is, with its documented protocol:
   malachi-model conform live --demo
   malachi-model conform run -- ADAPTER
 
-By default, `check` covers both, and Malachi with its repairs. `prove` and `simulate` need
---protocol target for the target. Each command has its own --help.
+By default, `check` covers both protocols, and also Malachi's protocol with our repairs. To use
+`prove` or `simulate` on the target protocol, pass --protocol target. Each command has its own
+--help.
 """
 
 
@@ -165,7 +166,7 @@ cli.groups = GROUPS
 cli.common = COMMON
 cli.nested = ("conform",)
 cli.ending = (
-    "Exit codes: 0 as expected; 1 a broken invariant, a mismatch or an unrecorded change; 2 bad"
+    "Exit codes: 0 as expected; 1 a violated invariant, a mismatch or an unrecorded change; 2 bad"
     " arguments or input; 3 undecided; 4 a limit was reached; 5 nothing was selected;"
     " 70 internal error."
 )

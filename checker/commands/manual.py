@@ -75,8 +75,10 @@ def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]
     yield f"### {name}\n"
     usage = " ".join([name, *command.collect_usage_pieces(context)[1:]])
     paragraphs = inspect.cleandoc(command.help or "").split("\n\n")
-    said = " ".join(each for each in paragraphs if not each.startswith("Exit codes:"))
-    yield f"`{usage}`: {_escape_markdown(' '.join(said.split()))}\n"
+    yield f"Usage: `{usage}`\n"
+    for paragraph in paragraphs:
+        if not paragraph.startswith("Exit codes:"):
+            yield f"{_escape_markdown(' '.join(paragraph.split()))}\n"
     rows = _option_rows(context)
     own = [row for row in rows if row not in shared]
     names = [f"`{row.split('`')[1].split()[0]}`" for row in rows if row in shared]

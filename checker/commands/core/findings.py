@@ -61,8 +61,8 @@ FINDINGS_AND_BUGS = "Each is one run that shows a bug or another flaw. A bug can
     "--all",
     "is_whole",
     is_flag=True,
-    help="Also describe each bug with its findings, and the holes that are fixed or have no caller."
-    " With a hole, show the run of each of its findings.",
+    help="Also describe each bug with its counterexamples, and include the design flaws that"
+    " Malachi has fixed or cannot trigger. If NAME is a bug, show all of its counterexamples.",
 )
 @click.option(
     "--plan", "is_plan", is_flag=True, help="List the repairs in the order in which to adopt them."
@@ -77,22 +77,24 @@ FINDINGS_AND_BUGS = "Each is one run that shows a bug or another flaw. A bug can
     "--remedies",
     "are_closed",
     is_flag=True,
-    help="Confirm the cause of each finding: search again with its remedy, the smallest rule"
-    " change that removes it. Remedies are experiments, and conflict with each other.",
+    help="Confirm the cause of each counterexample, by searching again with the smallest rule"
+    " change that removes it. These changes are only experiments, and they conflict with each"
+    " other.",
 )
 @click.option(
     "--places",
     "is_account",
     is_flag=True,
-    help="List the areas of the protocol that were searched for holes, with the results.",
+    help="List the areas of the protocol that we searched for bugs, and what we found in each.",
 )
 @click.option(
     "--exunit",
     "tests",
     type=FOLDER,
     metavar="DIR",
-    help="Write a failing ExUnit test for each finding that Malachi's modules have, with or"
-    " without a caller, into this folder, such as test/holes of a checkout. `mix test` runs them.",
+    help="Write a failing ExUnit test for each counterexample that applies to Malachi's modules,"
+    " even if no caller triggers it today. Choose a folder in your checkout of Malachi, such as"
+    " test/holes, and run the tests with `mix test`.",
 )
 @out_option
 @format_option
@@ -109,12 +111,12 @@ def findings(
 ) -> int:
     """List the bugs that Malachi has today, the worst first.
 
-    NAME is a bug or another hole of the protocol (expired-range): you then see its place and its
-    repair, and --out also draws a bug's run as NAME.svg. Or it is a finding (F6), which is one run
-    that shows a hole: you then see that run, and the clauses that allow each step.
+    If NAME is a bug or design flaw, such as expired-range, the command shows where it is and how to
+    repair it. With --out, it also draws the bug's counterexample as NAME.svg. If NAME is the id of
+    a counterexample, such as F6, the command shows its steps and the rules that allow each step.
 
-    The findings are searched again, and the command fails if a result differs from the recorded
-    one. That takes about 10 seconds on two cores.
+    The command searches for the counterexamples again, which takes about 10 seconds on two cores.
+    It fails if a result differs from the recorded one.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
@@ -540,10 +542,11 @@ def recorded_states(sound: CleanScope) -> int:
 )
 @format_option
 def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int:
-    """Drop each assumption about disks, networks or operators, and show which invariant fails.
+    """Show what goes wrong if an assumption about disks, networks or operators is false.
 
-    ASSUMPTION is an id such as A1; you then also see its shortest counterexample. If no invariant
-    fails, you see how many states were searched.
+    The command drops one assumption at a time, and reports which invariant is then violated. If
+    none is violated, it reports how many states it searched. If you name an ASSUMPTION, such as A1,
+    you also see the shortest counterexample.
     """
     if is_checklist:
         if names or form == "json":

@@ -26,7 +26,11 @@ MARKS: dict[Level | None, str] = {
 )
 @format_option
 def scopes(protocol: str | None, form: Format) -> None:
-    """List the scopes that `check` can search: their sizes, and what each is for."""
+    """List the scopes that `check` can search, with the size and purpose of each.
+
+    A scope is a small cluster with limits on its nodes, records and faults, so that a search can
+    visit all of its states.
+    """
     listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope).name}]
     if form == "json":
         write_json("scopes", {"scopes": [scope_json(scope) for scope in listed]})

@@ -57,33 +57,37 @@ from malachi_model.checker.versions import edits
 @click.argument("name", metavar="[SCOPE]", required=False)
 @int_option(
     "--walks",
-    said="How many walks or runs: by default 100 in a SCOPE, and else 2,000, or as many as"
-    " --max-seconds allows.",
+    said="The number of random runs. The default is 100 with a SCOPE. Without a SCOPE it is 2,000,"
+    " or as many as fit into --max-seconds.",
 )
-@int_option("--steps", default=1_000, said="The maximum length of a walk in a SCOPE.")
+@int_option(
+    "--steps", default=1_000, said="The maximum number of steps in each run through a SCOPE."
+)
 @int_option(
     "--seed",
     default=0,
     least=0,
-    said="The same seed gives the same walks on any machine. Without SCOPE, the first run's seed.",
+    said="The random seed, which gives the same runs on any machine. Without SCOPE, each run has"
+    " its own seed, and this is the first.",
 )
 @click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
-    " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json). Without"
-    " SCOPE, only a failing run is saved, and also as entries for scopes.toml (.scope.txt). A run"
-    " of the target protocol is saved as a case alone.",
+    help="Save the failing run in this folder as a case (.toml), as a recording (.jsonl), and as"
+    " states in the Informal Trace Format (.itf.json). With a SCOPE, the longest run is saved if"
+    " none fails. Without a SCOPE, the failing run is also saved as entries for scopes.toml"
+    " (.scope.txt). For the target protocol, only the case is saved.",
 )
 @click.option(
     "-v",
     "--verbose",
     "is_verbose",
     is_flag=True,
-    help="With --protocol target, count the runs that reach each race, and those in which service"
-    " is due. Show the messages and records that are sent for each kind of request.",
+    help="With --protocol target, also report how many runs reached each rare race, and in how"
+    " many runs liveness was checked. Also show how many messages and records each kind of request"
+    " needed.",
 )
 @options.protocol_name_options()
 @options.sharing_options()
@@ -103,14 +107,18 @@ def simulate_command(
     protocol_name: str | None,
     is_verbose: bool,
 ) -> int:
-    """Play random runs of whole clusters, or take random walks through SCOPE.
+    """Check the invariants in random runs of a simulated cluster.
 
-    Without SCOPE, each seed draws a cluster and dozens of acts of any kind, on all cores. Every
-    invariant is checked after each step, and a failure is shrunk. A pass proves nothing: `check`
-    searches every state of a scope. To test your own frontend at random, use `cluster`.
+    Without SCOPE, each run generates a cluster and dozens of operations and faults from its seed,
+    and the runs are spread over all cores. With a SCOPE, each run is a random walk through the
+    states of that scope. Every invariant is checked after each step, and a failing run is shortened
+    before it is shown.
 
-    With --protocol target, a seed draws requests, timers, faults and the order of messages. Once
-    the faults end, the cluster has to serve and heal.
+    With --protocol target, the seed determines the requests, the timers, the faults and the order
+    of messages. After the faults stop, the cluster must serve requests and finish healing.
+
+    Random runs can miss bugs, whereas `check` visits every state of a scope. To test your own
+    frontend with random runs, use `cluster`.
     """
     WATCHDOG.limit(max_seconds)
     protocol = chosen_protocol(protocol_name, repairs) or DOCUMENTED
@@ -231,33 +239,39 @@ GraphFormat = Literal["dot", "graphml", "json"]
 @options.format_option_for(
     "dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON."
 )
-@int_option("--depth", least=0, said="Only states at most this many steps from the initial state.")
+@int_option(
+    "--depth",
+    least=0,
+    said="Include only the states that are at most this many steps from the initial state.",
+)
 @click.option(
     "--where",
     "wheres",
     multiple=True,
     metavar="PART=VALUE",
-    help="Only states in which this part has this value. May be given several times.",
+    help="Include only the states in which PART has this value. May be repeated.",
 )
 @int_option(
     "--around",
     "radius",
     least=0,
     metavar="N",
-    said="Only states at most N steps from the counterexample, if the scope has one.",
+    said="Include only the states that are at most N steps from the scope's counterexample, if it"
+    " has one.",
 )
 @click.option(
     "--project",
     "parts",
     multiple=True,
     metavar="PART",
-    help="Merge states in which this part is equal. If repeated, all named parts must be equal.",
+    help="Merge all states that have the same value for PART. If you repeat the option, states are"
+    " merged only if they agree on all named parts.",
 )
 @click.option(
     "--minimise",
     "is_minimised",
     is_flag=True,
-    help="With --project: merge two states only if their futures look the same too.",
+    help="With --project, merge two states only if the same behaviour can follow from both.",
 )
 @int_option("--max-states", default=20_000, said="Fail if the graph has more states.")
 @click.option("-o", "--output", type=FILE, help="Write to this file instead of standard output.")
@@ -272,10 +286,11 @@ def graph_command(
     max_states: int,
     output: Path | None,
 ) -> int:
-    """Write the states and steps of SCOPE as a graph, for other tools.
+    """Export the states and steps of SCOPE as a graph, for use in other tools.
 
-    PART is a component of the state, by the name that the graph's nodes show. --depth, --where and
-    --around select states; --project then merges the selected ones.
+    The options --depth, --where and --around select which states to include, and --project then
+    merges similar states. In these options, PART names one component of a state, as shown in the
+    nodes of the graph.
     """
     (scope,) = scopes_named([name])
     if is_minimised and not parts:

@@ -28,32 +28,35 @@ WIDEST = 100
     "--trace",
     "is_trace",
     is_flag=True,
-    help="Show the code, tests, invariants and defects of each clause.",
+    help="Show the code, tests, invariants and seeded defects that belong to each rule.",
 )
 @click.option(
     "--properties",
     "is_kept",
     is_flag=True,
-    help="Show which invariants, progress goals or tests check each property.",
+    help="Show which invariants, liveness goals or tests check each property.",
 )
 @click.option(
     "--break",
     "is_break",
     is_flag=True,
-    help="For each clause that no defect breaks, look for a mutant that does.",
+    help="For each rule that no seeded defect violates, look for a mutant (a small automatic code"
+    " change) that violates it.",
 )
 @click.option(
     "--missing",
     "is_missing",
     is_flag=True,
-    help="List what a new clause, call, act or promise still lacks. Needs a checkout.",
+    help="List the code, tests or documentation that a newly added rule, call, action or property"
+    " still lacks. Needs a Git checkout.",
 )
 @format_option_for(
     "text",
     "json",
     "markdown",
     "html",
-    said="Text for people, or one JSON object. Markdown and HTML need --trace.",
+    said="Print text for people, or one JSON object. Markdown and HTML are available only with"
+    " --trace.",
 )
 def spec_command(
     wanted: tuple[str, ...],
@@ -66,13 +69,13 @@ def spec_command(
 ) -> int:
     """Read or search the specification.
 
-    NAME is a chapter (rolling), a clause (ROL-7), a property (S5), a function of Malachi
-    (record_seal, awaiting_fence?), a command to the control plane, or a reply (already_sealed).
-    Other words (sealed segments) are searched for, best match first. Without NAME, it lists the
-    chapters and all names.
+    NAME can be a chapter (rolling), a rule (ROL-7), a property (S5), a function of Malachi
+    (record_seal, awaiting_fence?), a command to the control plane, or a reply (already_sealed). If
+    you give any other words, such as "sealed segments", the command searches for them and prints
+    the best match first. Without NAME, it lists the chapters and all the names that it knows.
 
-    --trace needs a checkout. It fails if a clause has no code, no test, or no defect that breaks
-    it.
+    The option --trace needs a Git checkout. It fails if a rule has no code, no test, or no seeded
+    defect that violates it.
     """
     if is_missing:
         if wanted or form != "text" or is_trace or is_break or is_kept:

@@ -173,11 +173,21 @@ class ClusterOptions:
 @click.option(
     "--frontends",
     metavar="A,B,...",
-    help="What each frontend is: `reference`, `adapter` (yours), or a defective frontend such as"
-    " `D03`. By default three of the reference, or two of yours and one of the reference.",
+    help="Choose the frontends of the cluster. Each is `reference`, `adapter` for your own"
+    " frontend, or a seeded defect such as `D03`. The default is three reference frontends, or two"
+    " of yours and one reference frontend if you give an adapter.",
 )
-@click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
-@click.option("--seed", metavar="SEED", help="Run this seed; with --runs, start from it.")
+@click.option(
+    "--config",
+    type=FILE,
+    help="Read the adapter's command from this configuration file, which has the same format as"
+    " for `conform run`.",
+)
+@click.option(
+    "--seed",
+    metavar="SEED",
+    help="Run only this seed, or start from this seed if you also pass --runs.",
+)
 @options.int_option("--runs", said=f"How many seeds to run. By default {RUNS}.")
 @options.int_option(
     "--actions", default=Shape().actions, most=20_000, said="The number of actions in a run."
@@ -186,43 +196,54 @@ class ClusterOptions:
     "--mode",
     type=click.Choice(MODES),
     default=Shape().mode,
-    help="The mode of the frontends. By default raft, which production runs.",
+    help="How the frontends update their cached metadata after a command. The default is raft,"
+    " which production uses.",
 )
 @click.option(
-    "--faults", metavar="A,B,...", help=f"Inject only these faults: {', '.join(FAULTS)}; or `none`."
+    "--faults",
+    metavar="A,B,...",
+    help=f"Inject only these faults, or `none`. The faults are {', '.join(FAULTS)}.",
 )
 @click.option(
     "--defensive",
     is_flag=True,
-    help="Also send inputs that no real caller or control plane produces, even to an adapter"
-    " that opts out.",
+    help="Also send inputs that no real caller or control plane would produce, even if the adapter"
+    " has opted out of them.",
 )
 @click.option(
     "--known",
     type=FILE,
-    help="Accept the failures that this file lists, as `conform run --known` does.",
+    help="Treat the failures that this file lists as known, as `conform run --known` does.",
 )
 @click.option(
     "--keep-going",
     is_flag=True,
-    help="Continue with the next seeds after a mismatch has broken a promise to clients.",
+    help="Continue with the remaining seeds even after a mismatch has harmed a client.",
 )
 @click.option(
-    "--strict", is_flag=True, help="Also fail if a known hole of the protocol harms a client."
+    "--strict",
+    is_flag=True,
+    help="Also fail if a client is harmed by a known bug of the protocol itself.",
 )
 @click.option(
     "-v",
     "--verbose",
     is_flag=True,
-    help="Describe each hole in full, and list the branches of the reference that no run reached.",
+    help="Describe in full each known bug that occurred, and list the branches of the reference"
+    " implementation that no run reached.",
 )
 @click.option(
     "--out",
     type=FOLDER,
-    help="Save failures as cases, in the subfolders `departures` (mismatches) and `holes`.",
+    help="Save failing runs as cases in this folder. Mismatches with the specification go into the"
+    " subfolder `departures`, and known bugs into `holes`.",
 )
-@click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
-@click.option("--history", type=FILE, help="Write the run's client history.")
+@click.option("--events", type=FILE, help="Write the run's event log, which `judge` can check.")
+@click.option(
+    "--history",
+    type=FILE,
+    help="Write the run's history, which lists what the clients sent and received.",
+)
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
 @options.int_option(
     "--skew-ms",
@@ -233,16 +254,17 @@ class ClusterOptions:
 )
 @options.repair_options("use `simulate --protocol target` or `conform run --role`")
 @options.sharing_options(
-    "Split the seeds into N ranges, which run independently. By default a range has up to"
-    f" {RANGE:,} seeds, and each shard gets at least one."
+    "Split the seeds into N parts, which run independently. By default a part has up to"
+    f" {RANGE:,} seeds, and each shard gets at least one part."
 )
 @options.format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
-    """Test frontends in a simulated cluster with random faults, and shrink each failure.
+    """Test frontends in a simulated cluster with random faults.
 
-    The frontends share a simulated control plane and stores, while clients write and read. Every
-    call is checked against the specification. PROGRAM starts an adapter, as for `conform run`. See
-    docs/guides/test-a-frontend.md.
+    Simulated clients write and read through several frontends, which share a simulated control
+    plane and stores. Every call is checked against the specification, and a failing run is
+    shortened before it is shown. PROGRAM is the command that starts your adapter, as for `conform
+    run`. See docs/guides/test-a-frontend.md.
     """
     asked = ClusterOptions(**given)
     if asked.seed is not None and not SEED.fullmatch(asked.seed):

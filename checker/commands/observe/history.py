@@ -22,7 +22,8 @@ from malachi_model.checker.support.wording import printable
 @click.option(
     "--complete",
     is_flag=True,
-    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
+    help="For Kafka and Jepsen files, assume that the consumers read to the end, so that a record"
+    " that no consumer received counts as lost.",
 )
 @format_option
 def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:

@@ -92,55 +92,64 @@ class FileGroup:
     "--kind",
     type=click.Choice(get_args(Kind)),
     metavar="KIND",
-    help=f"Read every FILE as this kind: {', '.join(get_args(Kind))}.",
+    help="Do not detect the kind of each FILE, but read it as this kind:"
+    f" {', '.join(get_args(Kind))}.",
 )
-@click.option("--story", "is_told", is_flag=True, help="Cases: show each step and what it changed.")
+@click.option(
+    "--story", "is_told", is_flag=True, help="For cases, show each step and what it changed."
+)
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Cases: save each run in this folder, as a recording (.jsonl) and as states in the"
+    help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
     " Informal Trace Format (.itf.json).",
 )
 @click.option(
     "--complete",
     "is_complete",
     is_flag=True,
-    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
+    help="For Kafka and Jepsen files, assume that the consumers read to the end, so that a record"
+    " that no consumer received counts as lost.",
 )
 @click.option(
     "--mapping",
     metavar="FILE",
-    help="Event logs: convert logs of another format with this mapping file. `otlp` reads"
-    " OpenTelemetry's JSON.",
+    help="Convert logs of another format into an event log, using this mapping file. The built-in"
+    " mapping `otlp` reads OpenTelemetry's JSON.",
 )
 @click.option(
     "--history",
     "clients",
     type=FILE,
-    help="Event logs: find the event that caused each anomaly in this client history.",
+    help="For event logs, find the event that caused each lost, duplicated or reordered record in"
+    " this client history.",
 )
 @click.option(
-    "--all", "is_all", is_flag=True, help="Event logs: continue after the first impossible event."
+    "--all",
+    "is_all",
+    is_flag=True,
+    help="For event logs, continue after the first event that the protocol does not allow.",
 )
 @click.option(
     "--require",
     multiple=True,
     type=click.Choice(list(LAWS)),
     metavar="CHECK",
-    help="Event logs: pass if the log has enough events for this check (such as `lengths`), even"
-    " if it has too few for others. May be repeated.",
+    help="For event logs, require only this check, such as `lengths`. The log then passes even if"
+    " it lacks the events that other checks need. May be repeated.",
 )
 @click.option(
     "--allow-harm",
     is_flag=True,
-    help="Event logs: do not fail on lost records if every event follows the specification.",
+    help="For event logs, do not fail because of lost records, as long as every event follows the"
+    " specification.",
 )
-@repair_options("leave the option out: a case names its protocol")
+@repair_options("omit this option, because a case names its own protocol")
 @click.option(
     "--recorder",
     is_flag=True,
-    help="Judge nothing; print Elixir code that makes Malachi write an event log.",
+    help="Instead of checking files, print Elixir code that makes Malachi write an event log.",
 )
 @format_option
 def judge(
@@ -149,16 +158,18 @@ def judge(
     form: Format,
     **options: Any,  # noqa: ANN401 - each goes to the judge of its kind
 ) -> Exit:
-    """Judge files against the specification, and show what is wrong.
+    """Check files against the specification, and show what is wrong.
 
-    FILE is a case, a recording, a client history, an event log, a log of Kafka's verifiable
-    producer or consumer, or a history of Jepsen or Maelstrom. Its content shows which. `-` is
-    standard input, and a folder means the .toml and .jsonl files below it.
+    FILE can be a case (the steps of a run), a recording (the calls of one frontend), a history
+    (what clients sent and received), or an event log (what the nodes did). It can also be a log of
+    Kafka's verifiable producer or consumer, or a history from Jepsen or Maelstrom. The command
+    detects the kind of each file from its content. Pass `-` for standard input, or a folder for all
+    .toml and .jsonl files below it.
 
-    Event logs are merged by time and judged as one run, and so are Kafka's logs. Each other kind
-    gets its own report, and the exit code is the most severe one.
-
-    The aliases `run`, `replay` and `conform history` take only cases, recordings and histories.
+    Several event logs are merged by time and checked as one run, and so are several Kafka logs. If
+    you pass files of different kinds, each kind gets its own report, and the command exits with the
+    most severe of their exit codes. The aliases `run`, `replay` and `conform history` accept only
+    cases, recordings and histories, respectively.
     """
     if recorder:
         parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))

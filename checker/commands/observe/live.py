@@ -21,12 +21,16 @@ generation_option = click.option(
     "--generation",
     type=click.Choice(["G1", "G3"], case_sensitive=False),
     metavar="G1|G3",
-    help="The generation of Malachi's client protocol that the demo speaks. By default G3.",
+    help="The version of Malachi's client protocol that the demo cluster uses. The default is G3.",
 )
 wrong_option = click.option(
-    "--wrong", metavar="DEFECT", help="Give the demo a defect, such as D02."
+    "--wrong", metavar="DEFECT", help="Inject a seeded defect, such as D02, into the demo cluster."
 )
-key_option = click.option("--key", type=EXISTING, help="The key of --cert, if that file lacks it.")
+key_option = click.option(
+    "--key",
+    type=EXISTING,
+    help="The private key for --cert, if the certificate file does not contain it.",
+)
 LONGEST_AGE = 10**10
 
 
@@ -43,24 +47,34 @@ def age(text: str) -> float:
 @click.option(
     "--seconds",
     type=seconds,
-    help="How long the clients run. By default 30, or 10 with --demo, or until each fault"
-    " has run once.",
+    help="How long the clients run. The default is 30 seconds, or 10 with --demo. With --faults,"
+    " the default is to run until each fault has been injected once.",
 )
 @int_option(
     "--rate",
     least=0,
     most=10**6,
-    said="Calls per second; 0 for no limit. By default 50, or 300 with --demo.",
+    said="The number of client calls per second, or 0 for no limit. The default is 50, or 300 with"
+    " --demo.",
 )
-@click.option("--faults", type=FILE, help="Run the fault commands of this TOML file.")
+@click.option(
+    "--faults", type=FILE, help="Inject faults by running the commands in this TOML file."
+)
 @click.option(
     "--scenario",
     metavar="NAME|FILE",
-    help="Ask whether the cluster has one known bug: play these steps, and a control, in place of"
-    " the random workload. NAME is a bug such as split-ids.",
+    help="Test whether the cluster has one particular bug, instead of running the random workload."
+    " Give the name of a known bug, such as split-ids, or a file of steps. The steps run both with"
+    " and without the step that triggers the bug.",
 )
-@int_option("--seed", default=1, least=0, most=10**18, said="Seeds the faults and the workload.")
-@click.option("--text", default="", help="Append this to the value of each record.")
+@int_option(
+    "--seed",
+    default=1,
+    least=0,
+    most=10**18,
+    said="The random seed for the faults and the workload.",
+)
+@click.option("--text", default="", help="Append this text to the value of each record.")
 @click.option(
     "--user", metavar="NAME", help="Log in as this user, with the password in $MALACHI_PASSWORD."
 )
@@ -69,7 +83,9 @@ def age(text: str) -> float:
     "--ca", type=EXISTING, help="Trust the CA certificates in this file, not the system's."
 )
 @click.option(
-    "--cert", type=EXISTING, help="A client certificate. Without --user, it is also used to log in."
+    "--cert",
+    type=EXISTING,
+    help="Present this client certificate. Without --user, the certificate is also used to log in.",
 )
 @key_option
 @click.option(
@@ -82,25 +98,31 @@ def age(text: str) -> float:
     "maps",
     multiple=True,
     metavar="HOST:PORT=HOST:PORT",
-    help="Reach a node that advertises the first address at the second. Repeatable.",
+    help="If a node advertises the first address, connect to the second address instead. May be"
+    " repeated.",
 )
 @int_option(
     "--logins", default=10, least=2, most=10**6, said="How many logins per minute a node allows."
 )
 @click.option(
-    "--timeout", type=seconds, default=10, help="Seconds to wait for an answer. By default 10."
+    "--timeout",
+    type=seconds,
+    default=10,
+    help="How many seconds to wait for a reply. The default is 10.",
 )
 @click.option(
     "--patience",
     type=seconds,
-    help="Seconds to wait at the end for the cluster to recover. By default 30, or 10 with --demo.",
+    help="How many seconds to wait at the end for the cluster to recover. The default is 30, or 10"
+    " with --demo.",
 )
 @click.option(
     "--retention",
     type=age,
     metavar="SECONDS",
-    help="The cluster removes records from this age on; 0 if it has a size limit. Without it,"
-    " records that expire count as lost before protocol G3.",
+    help="The age at which your cluster deletes records, or 0 if it deletes them by size. Without"
+    " this option, expired records are reported as lost if the cluster's client protocol is older"
+    " than G3.",
 )
 @click.option("--demo", is_flag=True, help="Test a built-in simulated cluster, with faults.")
 @generation_option
@@ -108,16 +130,22 @@ def age(text: str) -> float:
 @click.option(
     "--repairs",
     metavar="NAME,...",
-    help="With --demo and --scenario: add these repairs, and those that they depend on.",
+    help="With --demo and --scenario, apply these repairs to the demo cluster, along with the"
+    " repairs that they depend on.",
 )
-@click.option("--repaired", "is_repaired", is_flag=True, help="The same with all repairs.")
+@click.option(
+    "--repaired",
+    "is_repaired",
+    is_flag=True,
+    help="With --demo and --scenario, apply all repairs to the demo cluster.",
+)
 @click.option(
     "--out",
     type=FOLDER,
     default="malachi-live",
     envvar="MALACHI_LIVE_OUT",
-    help="The folder for the history and the HTML report. By default $MALACHI_LIVE_OUT, or"
-    " malachi-live.",
+    help="The folder for the history and the HTML report. The default is $MALACHI_LIVE_OUT, or"
+    " malachi-live if that is not set.",
 )
 @click.option("--junit", type=FILE, help="Write a JUnit file.")
 @click.option("--markdown", type=FILE, help="Write a summary for CI.")
@@ -125,12 +153,13 @@ def age(text: str) -> float:
 def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
     """Test a running Malachi cluster for lost, duplicated and reordered records.
 
-    It creates its own topic, runs producers, consumers and a consumer group against all nodes,
-    reads to the end, and judges the history. `--demo` needs no cluster. See
-    docs/guides/check-a-cluster.md.
+    The command creates its own topic, and runs producers, consumers and a consumer group against
+    all nodes. At the end it reads the entire topic, and compares what was received with what was
+    sent. To try it without a cluster, pass `--demo`. See docs/guides/check-a-cluster.md.
 
-    With `--scenario`, the bug is shown (exit code 1), not shown (0) or undecided (3). The demo then
-    has the bugs of today's Malachi, unless `--repairs` closes them.
+    With `--scenario`, the command tests for one particular bug. The exit code is then 1 if the bug
+    appeared, 0 if it did not, and 3 if the test could not decide. In a scenario, the demo cluster
+    has the bugs of today's Malachi, unless you fix them with `--repairs`.
     """
     from malachi_model.checker.commands.observe import live_runner  # noqa: PLC0415 - slow to import
 
@@ -144,7 +173,7 @@ def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # no
     default=0,
     least=0,
     most=65_533,
-    said="The first of three consecutive ports; 0 picks free ones.",
+    said="The first of three consecutive ports to listen on, or 0 to pick free ports.",
 )
 @generation_option
 @wrong_option
@@ -154,10 +183,10 @@ def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # no
 @click.option("--cert", type=EXISTING, help="Serve TLS with this certificate.")
 @key_option
 def demo_server(**given: Any) -> Exit:  # noqa: ANN401 - the arguments of `serve`
-    """Serve a simulated Malachi cluster on this machine, until Ctrl-C.
+    """Run a simulated Malachi cluster on this machine, until you press Ctrl-C.
 
-    It speaks Malachi's client protocol, prints the addresses of its three nodes, and keeps all
-    records in memory.
+    The cluster prints the addresses of its three nodes, which accept Malachi's client protocol. It
+    keeps all records in memory.
     """
     from malachi_model.checker.commands.observe import live_runner  # noqa: PLC0415 - slow to import
 

@@ -105,19 +105,32 @@ def read_cookie(path: Path | None) -> bytes:
     "--out",
     required=True,
     type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
-    help="Write the log to this file; `-` is standard output.",
+    help="Write the log to this file, or to standard output if FILE is `-`.",
 )
-@click.option("--cookie-file", type=FILE, help=f"Read the cookie here, and not from {COOKIE}.")
-@click.option("--seconds", "duration", type=seconds, help="Detach after this time.")
-@click.option("--values", is_flag=True, help="Log keys and values, which `judge --history` needs.")
+@click.option(
+    "--cookie-file",
+    type=FILE,
+    help=f"Read the Erlang cookie from this file instead of from {COOKIE}.",
+)
+@click.option("--seconds", "duration", type=seconds, help="Stop tracing after this many seconds.")
+@click.option(
+    "--values",
+    is_flag=True,
+    help="Also log the keys and values of records, which `judge --history` needs.",
+)
 @click.option(
     "--queue",
     type=size,
     default="128M",
     show_default=True,
-    help="Detach if the tracer needs more than this much of the node's memory.",
+    help="Stop tracing if the tracer needs more than this much of the node's memory.",
 )
-@int_option("--skew-ms", least=0, default=250, said="The maximum error of the node's clock.")
+@int_option(
+    "--skew-ms",
+    least=0,
+    default=250,
+    said="The maximum error of the node's clock, in milliseconds.",
+)
 def trace(
     node: str,
     out: Path,
@@ -128,11 +141,12 @@ def trace(
     *,
     values: bool,
 ) -> Exit:
-    """Write the event log of a running Malachi node, for `judge`.
+    """Trace a running Malachi node, and write an event log that `judge` can check.
 
-    NODE is the node's name, such as malachi@10.0.0.1. It uses Erlang's call tracing, so the node
-    needs OTP 27 or later, but no change. The cookie is read from the variable MALACHI_COOKIE.
-    Ctrl-C detaches. See docs/guides/check-a-cluster.md.
+    NODE is the node's Erlang name, such as malachi@10.0.0.1. The command uses Erlang's call
+    tracing, so the node needs OTP 27 or later, but you do not have to change its code. The Erlang
+    cookie is read from the environment variable MALACHI_COOKIE. Press Ctrl-C to stop tracing. See
+    docs/guides/check-a-cluster.md.
 
     Exit codes: 0 the log is complete; 2 the node cannot be traced; 4 the log ends with a gap; 5 the
     node had no event.

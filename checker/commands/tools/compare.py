@@ -30,18 +30,25 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     "scopes",
     multiple=True,
     metavar="SCOPE",
-    help="Compare only this scope and its findings; may be repeated. By default the scopes"
-    " of `check`, or the scope of the defect or finding.",
+    help="Compare only this scope and its known counterexamples. May be repeated. The default is"
+    " the scopes that `check` searches, or the scope that belongs to the defect or counterexample"
+    " that you named.",
 )
 @click.option(
     "--scenario",
     "scenarios",
     multiple=True,
     metavar="PATTERN",
-    help="Compare only the scenarios whose name matches, with * as a wildcard; may be repeated.",
+    help="Compare only the conformance scenarios whose name matches, with * as a wildcard. May be"
+    " repeated.",
 )
 @click.option(
-    "--skip", "skipped", multiple=True, type=click.Choice(PARTS), help="Do not compare these."
+    "--skip",
+    "skipped",
+    multiple=True,
+    type=click.Choice(PARTS),
+    help="Leave this part out of the"
+    " comparison. `findings` means the counterexamples of the known bugs.",
 )
 @options.int_option(
     "--max-states",
@@ -53,18 +60,18 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     type=seconds,
     default=str(CompareSelection().max_seconds),
     show_default=True,
-    help="Stop each scope, finding or scenario after this many seconds.",
+    help="Stop the work on each scope, counterexample or scenario after this many seconds.",
 )
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Save each difference in this folder, as cases for `judge`.",
+    help="Save each difference in this folder as a case, which `judge` can replay.",
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
-@options.repair_options("leave the option out: its scopes are compared if its code differs")
+@options.repair_options("omit this option; it is compared whenever its code differs")
 @format_option_for(
-    "text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request."
+    "text", "json", "markdown", said="Print text, one JSON object, or Markdown for a pull request."
 )
 def compare(
     old: str | None,
@@ -77,12 +84,13 @@ def compare(
 ) -> int:
     """Compare two versions of the specification, and show the shortest runs that differ.
 
-    OLD and NEW are commits, folders, defects (D02) or findings (F1 means the rules with its
-    remedy). NEW is the working copy by default. A single defect or finding is compared with the
-    working copy. The code of both versions is run.
+    OLD and NEW can each be a commit, a folder, a seeded defect such as D02, or a known
+    counterexample such as F1. A counterexample stands for the rules with the experimental fix that
+    removes it. NEW defaults to your working copy, so a single defect or counterexample is compared
+    with the working copy. The command runs the code of both versions.
 
-    Repairs apply to both versions. With repairs and without OLD, the documented protocol is
-    compared with the repaired one.
+    If you choose repairs, they apply to both versions. If you choose repairs and give no OLD, the
+    command compares the documented protocol with the repaired protocol.
 
     Exit codes: 0 no behaviour changed; 1 the versions differ; 3 no difference was found, but
     something was not compared; 4 the same, because of a limit or an interrupt.

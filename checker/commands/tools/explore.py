@@ -44,25 +44,36 @@ PORT = 8737
 @click.command()
 @click.argument("what", nargs=-1)
 @click.option(
-    "--terminal", is_flag=True, help="Use the terminal, not a browser; choose steps by number."
+    "--terminal",
+    is_flag=True,
+    help="Run in the terminal instead of a browser. You then choose steps by their numbers.",
 )
 @click.option(
     "--beside",
     metavar="RULE",
-    help="Show the same run side by side with a defect (D09) or a remedy (F1-remedy).",
+    help="Show a second copy of the run beside the first, with a seeded defect (D09) or an"
+    " experimental fix (F1-remedy) applied.",
 )
 @click.option(
     "--mapping",
     metavar="FILE",
     help="Convert a log of another format with this mapping file, as `judge` does.",
 )
-@int_option("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
-@click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
+@int_option(
+    "--port",
+    least=0,
+    most=65535,
+    said=f"The port to listen on. The default is {PORT}, or a free port if that one is taken.",
+)
+@click.option(
+    "--no-open", is_flag=True, help="Print the address of the page, but do not open a browser."
+)
 @click.option(
     "--list",
     "is_listed",
     is_flag=True,
-    help="List the lessons, scopes, bugs, findings, defects and assumptions.",
+    help="List the lessons, scopes, known bugs, counterexamples, seeded defects and assumptions"
+    " that you can open.",
 )
 @protocol_options
 def explore(
@@ -77,15 +88,18 @@ def explore(
     is_listed: bool,
     is_target: bool,
 ) -> Exit:
-    """Step through the protocol in a browser: choose each step, see the cluster, and go back.
+    """Step through a protocol in your browser.
 
-    WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a bug (expired-range), a finding
-    (F6), an assumption (A1), a case, a recording, event logs, or a link from the explorer. The page
-    is served on 127.0.0.1 until Ctrl-C.
+    You choose each step, see how the cluster changes, and can go back at any time. The page is
+    served on 127.0.0.1 until you press Ctrl-C.
 
-    With --protocol target and no WHAT, you choose each delivery, timer, fault and request in a
-    cluster of the target protocol. Its lessons (target-lesson-1 to target-lesson-4), defects (T01)
-    and cases open without that option.
+    WHAT can be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
+    (expired-range), a counterexample (F6) or an assumption (A1). It can also be a case, a
+    recording, event logs, or a link that you copied from the explorer.
+
+    With --protocol target and no WHAT, you get a cluster of the target protocol, in which you
+    choose every request, message delivery, timer and fault. You do not need that option to open the
+    target protocol's lessons (target-lesson-1 to target-lesson-4), seeded defects (T01) or cases.
     """
     if is_listed:
         say("\n".join(menu_lines(catalog())))

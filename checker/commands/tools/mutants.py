@@ -31,7 +31,7 @@ from malachi_model.checker.tools.mutants.mutation_run import ROOT, Plan, relevan
     type=click.Choice(["both", "tests", "check"]),
     default="both",
     show_default=True,
-    help="What may catch a mutant: the tests, the search, or both.",
+    help="Choose whether mutants are tried against the tests, against `check`, or against both.",
 )
 @click.option(
     "--journal", "path", type=FILE, help="Write each result to this file as soon as it is known."
@@ -43,9 +43,10 @@ from malachi_model.checker.tools.mutants.mutation_run import ROOT, Plan, relevan
 @int_option(
     "--workers",
     most=8,
-    said="How many mutants are tried at once; by default two, or one on one core.",
+    said="How many mutants to try in parallel. The default is two, or one on a machine with one"
+    " core.",
 )
-@click.option("--list", "is_listed", is_flag=True, help="List the mutants, and try none.")
+@click.option("--list", "is_listed", is_flag=True, help="List the mutants without trying them.")
 @format_option
 def mutants(
     names: tuple[str, ...],
@@ -59,15 +60,17 @@ def mutants(
     is_listed: bool,
     form: Format,
 ) -> int:
-    """Mutate the reference, and check that an invariant or a test catches each mutant.
+    """Make small automatic changes to the reference code, and check that each one is caught.
 
-    MUTANT is a name or a prefix of names, such as `rolling` or `rolling:record_seal`. Without it,
-    all mutants are tried, which can take hours. A sample of 100 takes up to 25 minutes on two
-    cores. Mutants that mypy rejects are left out. Those caught only by a crash or a timeout are
-    counted separately.
+    Each changed version is called a mutant, and it is caught if an invariant or a test fails.
+    MUTANT is the name of a mutant or a prefix of names, such as `rolling` or `rolling:record_seal`.
+    Without MUTANT, the command tries all mutants, which can take hours. A sample of 100 takes up to
+    25 minutes on two cores.
 
-    The command fails if a mutant survives and checker/tools/mutants/survivors.toml gives no reason,
-    or if a mutant listed there is caught.
+    Mutants that mypy rejects are left out, and mutants that only cause a crash or a timeout are
+    counted separately. The file checker/tools/mutants/survivors.toml lists the mutants that are
+    expected to survive, with reasons. The command fails if any other mutant survives, or if a
+    listed mutant is caught.
     """
     if resume and path is None:
         raise CommandError("--resume needs a journal: give its file with --journal")

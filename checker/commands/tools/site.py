@@ -20,18 +20,20 @@ from malachi_model.checker.support.wording import counted
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     multiple=True,
     metavar="FILE",
-    help="Show by clause the results that `conform run --events FILE` wrote; repeat it for each"
-    " implementation.",
+    help="Show the conformance results of an implementation beside each rule. FILE is written by"
+    " `conform run --events FILE`. Repeat the option for each implementation.",
 )
 def site(folder: Path, results: tuple[Path, ...]) -> Exit:
-    """Write the web site into FOLDER, which must be empty or hold an earlier site.
+    """Build the manual and the specification as a web site in FOLDER.
 
-    It takes about 2 minutes, and needs the extra: pip install 'malachi-model[site]'.
+    FOLDER must be empty or contain an earlier build of the site, and files that you have added to
+    it are kept. The build takes about 2 minutes, and needs extra packages: pip install
+    'malachi-model[site]'.
 
-    The site has the manual, the specification with the code, invariants and counterexamples of each
-    clause, a search, and the explorer. Reading it needs neither a server nor a network. For the
-    explorer, npm fetches Pyodide once; without npm the rest is written. Files that you add to
-    FOLDER stay.
+    The site shows each rule with its code, invariants and counterexamples, and it includes a search
+    and the explorer. You can read it without a server or a network. To build the explorer, the
+    command downloads Pyodide once with npm. If npm is not installed, the site is built without the
+    explorer.
     """
     # Slow to import, and no other command needs them.
     from malachi_model.checker.tools.explorer import bundle  # noqa: PLC0415
@@ -65,11 +67,12 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     "--graphs", "is_graphs", is_flag=True, help="Draw only the graphs, not the sequence diagrams."
 )
 def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
-    """Write every generated picture into FOLDER, by default diagrams/ of the checkout.
+    """Write every generated picture into FOLDER, which defaults to diagrams/ in the checkout.
 
-    It needs a checkout, and about 20 seconds. There are state diagrams of a segment, a roll and a
-    view, the packages with their imports, and a sequence diagram for each defect and finding. Each
-    is an SVG file with its source in DOT or Mermaid beside it.
+    The command needs a Git checkout, and takes about 20 seconds. It draws the state diagrams of a
+    segment, a roll and a view, the import graph of the packages, and a sequence diagram for each
+    seeded defect and known counterexample. Each picture is an SVG file, with its DOT or Mermaid
+    source beside it.
     """
     require_checkout("draw")
     into = output.make_folder(ROOT / "diagrams" if folder is None else folder)
