@@ -6,10 +6,15 @@ import re
 import tarfile
 import tomllib
 from copy import deepcopy
+from dataclasses import MISSING, fields, is_dataclass
+from hashlib import sha256
 from pathlib import Path
 
+from malachi_model.checker.tools.explorer.links import parse_link
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
+
 DATA = Path(__file__).parents[1] / "data" / "released"
-RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f")
+RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f", "b518dc47")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 SIZES = ("states", "transitions", "depth")
@@ -26,6 +31,36 @@ def unpack(archive, folder):
     with tarfile.open(archive) as opened:
         opened.extraction_filter = getattr(tarfile, "data_filter", None)  # from Python 3.11.4 on
         opened.extractall(folder)  # noqa: S202 - our own archives
+
+
+def fields_of(value):
+    """The fields of a class, and whether each is needed."""
+    if is_dataclass(value):
+        return [
+            (each.name, each.default is MISSING and each.default_factory is MISSING)
+            for each in fields(value)
+        ]
+    return [(name, name not in value._field_defaults) for name in value._fields]
+
+
+def row_of_link(link):
+    """Return where a link of the explorer leads."""
+    screen = handle_request(ScreenRequest(link))
+    return {
+        "link": link,
+        "at": screen.at,
+        "state": parse_link(screen.link).state,
+        "breaking": " ".join(map(str, screen.breaking)),
+        "violations": [" ".join(each.clause for each in side.violations) for side in screen.sides],
+    }
+
+
+def hash_of_sent(steps, codec):
+    """Return a hash of a run of the target, given the messages that each step has sent."""
+    digest = sha256()
+    for sent in steps:
+        digest.update(json.dumps([[it.id.to, codec.encode(it.message)] for it in sent]).encode())
+    return digest.hexdigest()
 
 
 def comparable(value):

@@ -184,7 +184,7 @@ def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
 def test_each_released_address_of_the_manual_is_a_page_or_leads_to_one(tmp_path):
     pages = [manual.page_name(file) for file in manual.manual_files(ROOT)]
     write(tmp_path, {f"{name}.html": "" for name in pages})
-    released = (DATA / "0434f99f" / "manual.txt").read_text().split()
+    released = {page for each in DATA.glob("*/manual.txt") for page in each.read_text().split()}
 
     write_redirects(manual.redirects(pages), tmp_path)
 

@@ -1,0 +1,175 @@
+"""Writes down what a release offers, so that the tests can hold later versions to it.
+
+    PYTHONPATH=RELEASE/src python -m tests.pin_release FOLDER [PART...]
+
+RELEASE is a checkout of the released commit, and FOLDER is its new folder in `tests/data/released`.
+Everything is asked of the release's own code. The files that it wrote for users (`files.tgz`) and
+its options (`options.json`) are added by hand.
+"""
+
+import ast
+import gzip
+import inspect
+import json
+import subprocess
+import sys
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from random import Random
+
+import yaml
+
+import malachi_model
+from malachi_model.checker.commands.core.spec import schema_text
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.scripts import kinds_of_acts
+from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.findings.bugs import HOLES
+from malachi_model.checker.model.network.codecs import BRIEF, WIRE, Step
+from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.tools.explorer.lessons import target_lessons
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.site import manual
+from malachi_model.reference.target.messages import Message
+from tests.support.releases import fields_of, hash_of_sent, row_of_link
+
+PUBLIC_IN_CHECKER = ("checker.search.model", "checker.search.explore", "checker.world.scopes")
+SEEDS = range(40)
+STEPS_AFTER_A_STORED_RUN = 5
+
+
+def modules_in(*folders):
+    """Return the short import names of all modules in some folders of the release."""
+    files = (each for folder in folders for each in (INSTALLED / folder).rglob("*.py"))
+    names = (".".join(each.relative_to(INSTALLED).with_suffix("").parts) for each in files)
+    return sorted(name.removesuffix(".__init__") for name in names)
+
+
+def shape_of(value):
+    """Return what a program that uses a function or a class may rely on."""
+    shape = {}
+    if inspect.isclass(value) and issubclass(value, Enum):
+        return {"members": {name: str(it.value) for name, it in value.__members__.items()}}
+    if inspect.isclass(value) and (is_dataclass(value) or hasattr(value, "_fields")):
+        shape["fields"] = fields_of(value)
+    elif inspect.isfunction(value) or (inspect.isclass(value) and "__init__" in vars(value)):
+        shape["parameters"] = [
+            (each.name, each.kind.name, each.default is inspect.Parameter.empty)
+            for each in inspect.signature(value).parameters.values()
+        ]
+    if inspect.isclass(value):
+        own = {name for name in vars(value) if not name.startswith("_")}
+        own -= {name for name, _ in shape.get("fields", ())}
+        if own:
+            shape["attributes"] = {name: shape_of(getattr(value, name)) for name in sorted(own)}
+    return shape
+
+
+def public_names(module):
+    """Return the shape of each public name that a module defines, and does not only import."""
+    tree = ast.parse(inspect.getsource(module))
+    defined = set()
+    for statement in tree.body:
+        if isinstance(statement, ast.FunctionDef | ast.ClassDef):
+            defined.add(statement.name)
+        elif isinstance(statement, ast.Assign | ast.AnnAssign):
+            names = (each for each in ast.walk(statement) if isinstance(each, ast.Name))
+            defined |= {each.id for each in names if isinstance(each.ctx, ast.Store)}
+    public = sorted(name for name in defined & vars(module).keys() if not name.startswith("_"))
+    return {name: shape_of(getattr(module, name)) for name in public}
+
+
+def names():
+    modules = (*modules_in("spec", "reference"), *PUBLIC_IN_CHECKER)
+    return {each: public_names(import_module(f"malachi_model.{each}")) for each in modules}
+
+
+def library():
+    return {name: shape_of(getattr(malachi_model, name)) for name in malachi_model.__all__}
+
+
+def vocabulary():
+    action = yaml.safe_load((INSTALLED / "action.yml").read_text("utf-8"))
+    return {
+        "holes": [each.name for each in HOLES],
+        "repairs": list(REPAIRS),
+        "settings of scripts": [each.name for each in fields(Script)],
+        "kinds of faults": list(UNRELIABLE),
+        "kinds of acts": list(kinds_of_acts()),
+        "inputs of the action": list(action["inputs"]),
+    }
+
+
+def report_of(command):
+    program = [sys.executable, "-m", "malachi_model.checker", command, "--format", "json"]
+    return json.loads(subprocess.check_output(program))
+
+
+def links():
+    """Return links of the target: its lessons and some defects, each with a few random steps."""
+    rows, dice = {}, Random(0)
+    for name in ("target", *target_lessons(), *(each.name for each in TARGET_DEFECTS[::16])):
+        screen = handle_request(ScreenRequest(f"open={name}"))
+        for _ in range(STEPS_AFTER_A_STORED_RUN):
+            if screen.choices:
+                choice = dice.choice(screen.choices).token
+                screen = handle_request(ScreenRequest(screen.link, take=(choice,)))
+        rows[f"{name} in revision {LATEST}"] = row_of_link(screen.link)
+    return rows
+
+
+def target_runs():
+    """Return random runs and the run of each defect, with a hash of what the roles have sent."""
+    runs = {f"seed {seed}": (None, play_seed(seed)) for seed in SEEDS}
+    runs |= {defect.name: (defect.name, defect.play()) for defect in TARGET_DEFECTS}
+    return {
+        name: {
+            "defect": defect,
+            "layout": BRIEF.of(Layout).encode(run.player.network.layout),
+            "steps": [BRIEF.of(Step).encode(each.action) for each in run.player.played],
+            "sent": hash_of_sent([each.sent for each in run.player.played], WIRE.of(Message)),
+        }
+        for name, (defect, run) in runs.items()
+    }
+
+
+PARTS = {
+    "modules.txt": lambda: modules_in("checker"),
+    "manual.txt": lambda: sorted(
+        f"{manual.page_name(file)}.html"
+        for file in manual.manual_files(INSTALLED)
+        if file.startswith("docs/")
+    ),
+    "names": names,
+    "library": library,
+    "vocabulary": vocabulary,
+    "catalog": lambda: sorted(each.name for each in catalog()),
+    "protocol": lambda: json.loads(schema_text("protocol")),
+    "links": links,
+    "target-runs": target_runs,
+    **{command: partial(report_of, command) for command in ("scopes", "defects", "findings")},
+}
+
+
+def main(folder, *parts):
+    folder = Path(folder)
+    folder.mkdir(exist_ok=True)
+    for name in parts or PARTS:
+        value = PARTS[name]()
+        if name.endswith(".txt"):
+            (folder / name).write_text("\n".join(value) + "\n", "utf-8")
+        else:
+            text = json.dumps(value, separators=(",", ":"))
+            (folder / f"{name}.json.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
