@@ -210,7 +210,7 @@ def test_a_message_quotes_a_clause_by_its_id() -> None:
     sentence = sentence_of("ROL-4")
 
     assert sentence == clause_of("ROL-4").sentence
-    assert "begins exactly at the sealed edge" in sentence
+    assert "begins exactly at the sealed end" in sentence
 
 
 def test_an_id_that_is_not_written_is_an_error() -> None:

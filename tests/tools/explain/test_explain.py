@@ -63,7 +63,7 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
     for words in (
         "the defect a seal only raises the offset counter, instead of setting it",
         "the clause    ROL-6 ",
-        "the property  S9: A counter is raised or set only",
+        "the property  S9: A frontend's offset counter changes only",
         "record_seal: Seal a segment at its fenced end",
         "changed code  checker/model/defects/rolling.py:",
         "3. f1's fence closes s0 at 0\n     f1 to b3: fence r0.s0\n",
