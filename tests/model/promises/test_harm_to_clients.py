@@ -138,10 +138,8 @@ def begun_in(scope):
 
 
 def test_every_act_is_searched_and_stands_in_the_manual():
-    rows = [
-        line.split("|")[1]
-        for line in MANUAL.partition("| act |")[2].partition("\n\n")[0].splitlines()[2:]
-    ]
+    tables = [block for block in MANUAL.split("\n\n") if block.startswith("| act |")]
+    rows = [line.split("|")[1] for table in tables for line in table.splitlines()[2:]]
     shown = {parse_task(each, is_atomic=True).name for each in re.findall("`(.+?)`", "".join(rows))}
 
     written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
