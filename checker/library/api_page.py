@@ -19,10 +19,12 @@ Definition = ast.ClassDef | ast.FunctionDef | ast.Assign
 
 INTRODUCTION = (
     "# Python API\n\n"
-    "These are the names of `malachi_model`, from their docstrings. "
-    "[The guide](../guides/python.md) has examples. "
-    "[The last table](#other-types) says where to find the types that have no section. "
-    "Wrong arguments raise `TypeError` or `ValueError`, and change nothing.\n"
+    "This page lists everything that you can import from `malachi_model`, as in "
+    "`from malachi_model import Cluster`. It is generated from the docstrings. For examples, see "
+    "[Simulate a cluster](../guides/python.md) and [The Python library](python-library.md).\n\n"
+    "The main entry points are [`Cluster`](#cluster), [`Broker`](#broker) and [`check`](#check). "
+    "[The last table](#other-types) says where to find the types that have no section here. "
+    "A call with a wrong argument raises `TypeError` or `ValueError`, and changes nothing.\n"
 )
 RETURNED = {
     "Pending": "checker.library.requests",
@@ -59,6 +61,8 @@ FOR_PROGRAMS = {
     "Truth": ("history", "topic", "log", "listed", "content", "copy_on"),
 }
 """The only methods to show of the classes whose other methods serve the checker."""
+WITHIN_ITEM = "\n\n  "
+"""What separates two paragraphs of one list item in Markdown."""
 
 
 def page() -> str:
@@ -171,7 +175,7 @@ def _members(node: ast.ClassDef) -> Iterator[str]:
             shown = _attribute(member)
         else:
             shown = _signature(member, node.name if member.name == "__init__" else member.name)
-        yield f"- `{shown}`: {_prose(said, ' ')}" if said else f"- `{shown}`"
+        yield f"- `{shown}`: {_prose(said, WITHIN_ITEM)}" if said else f"- `{shown}`"
 
 
 def _public(node: ast.ClassDef) -> Iterator[tuple[ast.FunctionDef | ast.AnnAssign, str | None]]:

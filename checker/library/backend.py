@@ -34,24 +34,28 @@ class _Broker(Protocol):
 
 
 class Backend:
-    """A control plane and stores in memory, which brokers can share. Nothing in it fails.
+    """An in-memory control plane and stores, which several brokers can share.
 
-    To inject a fault, give a `Broker` a function of your own that calls `command`, `replicate` or
-    `read`, or does not.
+    A backend never fails by itself. To inject a fault, give a `Broker` a function of your own that
+    decides whether to call the backend's `command`, `replicate` or `read`.
     """
 
     now: int
-    """The time in milliseconds with which the control plane stamps new segments. You set it."""
+    """The time in milliseconds that new segments get as their opening time. You advance it."""
 
     def __init__(
         self, mode: Mode = "raft", policies: Mapping[str, str | None] | None = None
     ) -> None:
-        """Begin without topics.
+        """Create a backend without topics.
 
-        `mode` says what a broker's view is after its command: in `raft`, as in production, its old
-        view with the command applied; in `authoritative`, the newest one. In `memory`, the view of
-        the only broker is the control plane, and to open another is to restart it.
-        `policies` has the `spread_by` of each policy name.
+        `mode` says how a broker's view, its cached copy of the metadata, changes when the broker
+        sends a command. In the mode `raft`, as in production, the broker applies the command to its
+        old view. In the mode `authoritative`, the broker gets the control plane's newest state. In
+        the mode `memory`, there is only one broker, whose view serves as the control plane, so
+        opening another broker amounts to a restart.
+
+        `policies` maps the name of each policy to its `spread_by`, the attribute of brokers over
+        which a segment's replicas are spread.
         """
         arguments.one_of("mode", mode, MODES)
         defined = Map(
@@ -67,13 +71,16 @@ class Backend:
 
     @property
     def view(self) -> View:
-        """The control plane's newest state, as a refresh reads it for `Broker.put_cache`."""
+        """The control plane's newest state. Pass it to `Broker.put_cache` to refresh a view."""
         if self._world.mode == "memory" and self._latest is not None:
             return self._latest.state.view
         return self._world.authority
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Apply a command, and return its sender's new view and the reply: a `command_fun`."""
+        """Apply a command, and return the sender's new view together with the reply.
+
+        This is the default `command_fun`.
+        """
         arguments.of_type("view", view, View)
         call = Environment(self._world, now=Millis(arguments.integer("now", self.now)))
         after, reply = call.command(view, arguments.command(command))
@@ -83,14 +90,14 @@ class Backend:
         return after, reply
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
-        """Append a batch on all replicas of its segment: a `replicate_fun`."""
+        """Append a batch on all replicas of its segment. This is the default `replicate_fun`."""
         call = Environment(self._world)
         reply = call.replicate(arguments.well_formed("dispatch", dispatch, Dispatch))
         self._world = call.world
         return reply
 
     def read(self, broker: str, segment_id: SegmentId, offset: int, max_records: int) -> ReadReply:
-        """Read records of a segment: a `read_fun`."""
+        """Read the records of a segment. This is the default `read_fun`."""
         return Environment(self._world).read(
             Broker(arguments.of_type("broker", broker, str)),
             arguments.segment_id(segment_id),
@@ -99,7 +106,7 @@ class Backend:
         )
 
     def fence(self, roll: Roll) -> tuple[int, int]:
-        """Close the segment of a roll, and return its end offset and its size in bytes."""
+        """Close the segment of a roll for writes, and return its end offset and size in bytes."""
         arguments.roll(roll)
         self._world, end, size = environment.fence_segment_log(
             self._world, roll.segment_id, roll.start_offset

@@ -66,12 +66,13 @@ MOST_REPLICAS = 1_000
 class Broker:
     """One frontend of the documented protocol, with the functions of `Malachi.Broker`.
 
-    Where the source returns a new broker, a method changes this one. It returns `x` for
-    `{:ok, x}`, and None for `:ok`, `:none` and `:eof`. For `{:error, reason}` it raises
-    `RequestError`. A name has no question mark. `Broker.open` makes one.
+    Create one with `Broker.open`. Where Malachi's function returns a new broker, the method changes
+    this broker in place. A method returns `x` in place of `{:ok, x}`, and None in place of `:ok`,
+    `:none` and `:eof`. In place of `{:error, reason}`, it raises `RequestError`. Names that end
+    with a question mark in Elixir have none here.
 
     If your `command_fun`, `replicate_fun` or `read_fun` returns a value of the wrong type, the call
-    raises TypeError, and puts the broker and its backend back as they were before it.
+    raises TypeError, and leaves the broker and its backend as they were before the call.
     """
 
     def __init__(self, *_values: object, **_named: object) -> None:
@@ -94,17 +95,20 @@ class Broker:
         protocol: Literal["documented", "repaired"] = "documented",
         repairs: Iterable[str] | None = None,
     ) -> Self:
-        """Open an empty broker, as after a restart.
+        """Open a broker that remembers nothing, as after a restart.
 
-        As in the source, a replica set is capped at the number of brokers: a higher
-        `replication_factor` is no error, and gives fewer replicas. With fewer domains than
-        `min_domains`, a segment is refused only if `placement_policy` is `"hard"`.
+        As in Malachi, a `replication_factor` above the number of brokers is not an error, and
+        segments simply get fewer replicas. If the replicas of a new segment would span fewer than
+        `min_domains` failure domains, the segment is refused only if `placement_policy` is
+        `"hard"`.
 
-        Without `backend`, it has stores of its own, and its view is the control plane. `dsrsm` is
-        its first view, by default the backend's newest. `command_fun` takes the place of the
-        backend's control plane. `protocol="repaired"` applies each repair that needs no caller or
-        coordinator, and warns of the others. `repairs` applies only the named ones and those that
-        they need, or raises ValueError.
+        Without a `backend`, the broker gets private stores, and its own view serves as the control
+        plane. `dsrsm` is the broker's initial view, which by default is the backend's newest state.
+        If you pass a `command_fun`, the broker sends its commands there instead of to the backend.
+
+        With `protocol="repaired"`, the broker applies every repair that needs no change to its
+        caller or to a coordinator, and warns you about the others. With `repairs`, it applies only
+        the named repairs and those that they depend on, and raises ValueError if it cannot.
         """
         arguments.optional("dsrsm", dsrsm, View)
         arguments.function("command_fun", command_fun)
@@ -148,17 +152,17 @@ class Broker:
 
     @property
     def backend(self) -> Backend:
-        """The control plane and the stores that it uses unless you pass functions of your own."""
+        """The control plane and the stores that the broker uses by default."""
         return self._backend
 
     @property
     def repairs(self) -> frozenset[str]:
-        """The repairs that it applies."""
+        """The names of the repairs that the broker applies."""
         return self._rules.repairs
 
     @property
     def state(self) -> Frontend:
-        """Its view, counters, heads and owed rolls, as an immutable value of the reference."""
+        """The broker's view, counters, active segments and pending rolls, as an immutable value."""
         return self._front
 
     # Topics and ranges.
@@ -171,7 +175,7 @@ class Broker:
         return _expect("create_topic", reply, Created).range_ids[0]
 
     def active_range_ids(self, topic: str) -> list[RangeId]:
-        """Return the ranges that tile a topic's keyspace in this broker's view."""
+        """Return the active ranges of a topic, according to this broker's view."""
         return list(self._rules.active_range_ids(self._front, _topic(topic)))
 
     def metadata(self) -> Metadata:
@@ -179,7 +183,7 @@ class Broker:
         return self._rules.metadata(self._front)
 
     def split_range(self, range_id: RangeId) -> tuple[RangeId, RangeId]:
-        """Split a range whose head is sealed, and return its lower and its upper half."""
+        """Split a range that has no active segment, and return its lower and its upper half."""
         self._front, reply = self._rules.split_range(
             self._front, arguments.range_id(range_id), self._command_fun
         )
@@ -187,7 +191,10 @@ class Broker:
         return lower, upper
 
     def merge_ranges(self, first: RangeId, second: RangeId) -> RangeId:
-        """Merge two buddies whose heads are sealed, and return the new range."""
+        """Merge two halves of one block of keys, and return the new range.
+
+        Neither range may have an active segment.
+        """
         self._front, reply = self._rules.merge_ranges(
             self._front, arguments.range_id(first), arguments.range_id(second), self._command_fun
         )
@@ -205,9 +212,10 @@ class Broker:
     def produce(
         self, topic: str, records: Iterable[Record], replicate_fun: ReplicateFun | None = None
     ) -> list[Placement]:
-        """Route records to their ranges, replicate each batch, and return where they are.
+        """Route records to their ranges, replicate each batch, and return the assigned offsets.
 
-        If a batch fails, those of the ranges before it stay.
+        If the batch for one range fails, the batches that were already stored for other ranges
+        remain.
         """
         arguments.function("replicate_fun", replicate_fun)
         send = self._checked(
@@ -245,7 +253,7 @@ class Broker:
         return list(planned.placements), list(planned.dispatches)
 
     def adopt_offsets(self, range_id: RangeId, segment_id: SegmentId, last: int) -> None:
-        """Raise a range's counter past the last offset that the primary of its head assigned."""
+        """Raise a range's offset counter past `last`, the last offset that the primary assigned."""
         self._front = self._rules.adopt_offsets(
             self._front,
             arguments.range_id(range_id),
@@ -258,7 +266,7 @@ class Broker:
     def read(
         self, range_id: RangeId, offset: int, max_records: int, read_fun: ReadFun | None = None
     ) -> list[Record] | None:
-        """Read a range's own records from an offset. Past its end, return None."""
+        """Read a range's own records from an offset. Return None if the offset is past the end."""
         reply = self._rules.read(
             self._front,
             arguments.range_id(range_id),
@@ -292,7 +300,7 @@ class Broker:
         max_records: int,
         read_fun: ReadFun | None = None,
     ) -> HistoryPage:
-        """Read one page of a range's history. The last page has the cursor `"done"`."""
+        """Read one page of a range and its ancestors. The last page has the cursor `"done"`."""
         reply = self._rules.stream_history(
             self._front,
             arguments.range_id(range_id),
@@ -303,7 +311,7 @@ class Broker:
         return _expect("stream_history", reply, HistoryPage)
 
     def read_history(self, range_id: RangeId, read_fun: ReadFun | None = None) -> list[Record]:
-        """Read all of a range's history."""
+        """Read all records of a range's history, which begins in the range's ancestors."""
         reply = self._rules.read_history(
             self._front, arguments.range_id(range_id), self._reader(read_fun)
         )
@@ -330,15 +338,18 @@ class Broker:
     # Rolling.
 
     def active_roll(self, range_id: RangeId) -> Roll | None:
-        """Return the roll that would close a range's head, or None if it has no head."""
+        """Return the roll that would seal a range's active segment, or None if there is none."""
         return self._rules.active_roll(self._front, arguments.range_id(range_id))
 
     def due_rolls(self) -> list[Roll]:
-        """Return the rolls that this broker owes."""
+        """Return this broker's pending rolls, one for each segment that it still has to seal."""
         return list(self._rules.due_rolls(self._front))
 
     def request_rolls(self, segments: Mapping[SegmentId, Segment]) -> None:
-        """Owe a roll for each active one of these segments, taken from `metadata().segments`."""
+        """Add a pending roll for each of these segments that is active.
+
+        Take the segments from `metadata().segments`.
+        """
         listed = [
             (arguments.segment_id(segment_id), arguments.well_formed("a segment", segment, Segment))
             for segment_id, segment in arguments.pairs("segments", segments)
@@ -346,7 +357,7 @@ class Broker:
         self._front = self._rules.request_rolls(self._front, sorted(listed))
 
     def fences_to_send(self, now_ms: int, retry_after_ms: int) -> list[Roll]:
-        """Return the owed rolls whose fence is due, and mark them as sent."""
+        """Return the pending rolls whose fence should be sent now, and mark them as sent."""
         self._front, rolls = self._rules.fences_to_send(
             self._front, _time("now_ms", now_ms), _time("retry_after_ms", retry_after_ms, 0)
         )
@@ -355,7 +366,7 @@ class Broker:
     def awaiting_fence(
         self, range_id: RangeId, segment_id: SegmentId, now_ms: int, window_ms: int
     ) -> bool:
-        """Return whether it sent a segment's fence within the window, and has no answer yet."""
+        """Return whether the broker sent this segment's fence within the window, without reply."""
         return self._rules.is_awaiting_fence(
             self._front,
             arguments.range_id(range_id),
@@ -365,31 +376,31 @@ class Broker:
         )
 
     def range_awaiting_fence(self, topic: str, now_ms: int, window_ms: int) -> RangeId | None:
-        """Return the lowest range of a topic whose fence it waits for, or None."""
+        """Return the lowest range of a topic that awaits the reply to a fence, or None."""
         return self._rules.range_awaiting_fence(
             self._front, _topic(topic), _time("now_ms", now_ms), _time("window_ms", window_ms, 0)
         )
 
     def forget_fence(self, roll: Roll) -> None:
-        """Stop waiting for a fence that has failed. The roll stays owed."""
+        """Stop waiting for a fence that has failed. The roll remains pending."""
         self._front = self._rules.forget_fence(self._front, arguments.roll(roll))
 
     def record_fence(self, roll: Roll, end_offset: int, byte_size: int, sealed_at: int) -> None:
-        """Record the answer to a fence, unless the view shows its segment as sealed already."""
+        """Record the reply to a fence, unless the view already shows the segment as sealed."""
         self._front, reply = self._rules.record_fence(
             self._front, *_seal(roll, end_offset, byte_size, sealed_at), self._command_fun
         )
         _expect("record_fence", reply, Ok)
 
     def record_seal(self, roll: Roll, end_offset: int, byte_size: int, sealed_at: int) -> None:
-        """Seal a segment at the end and the size that its fence has answered."""
+        """Seal a segment at the end offset and the size that its fence returned."""
         self._front, reply = self._rules.record_seal(
             self._front, *_seal(roll, end_offset, byte_size, sealed_at), self._command_fun
         )
         _expect("record_seal", reply, Ok)
 
     def forget_sealed(self, range_id: RangeId, segment_id: SegmentId, end_offset: int) -> None:
-        """Drop a head that has refused a batch as sealed, and go on at its end."""
+        """Forget an active segment that turned out to be sealed, and continue at its end."""
         self._front = self._rules.forget_sealed(
             self._front,
             arguments.range_id(range_id),
@@ -400,7 +411,7 @@ class Broker:
     # Refreshing and recovering.
 
     def put_cache(self, dsrsm: View, unreachable: Iterable[str] = ()) -> None:
-        """Replace the view, as by `Backend.view`, but keep what it has of unreachable vnodes."""
+        """Replace the broker's view, but keep the old metadata of the `unreachable` vnodes."""
         vnodes = [
             VnodeId(arguments.of_type("a vnode", each, str))
             for each in arguments.many("unreachable", unreachable)
@@ -409,11 +420,11 @@ class Broker:
         self._front = self._rules.put_cache(self._front, view, vnodes)
 
     def drop_stale_active_segments(self) -> None:
-        """Drop the cached heads and the owed rolls that the view shows to be outdated."""
+        """Forget the cached active segments and pending rolls that the view shows are outdated."""
         self._front = self._rules.drop_stale_active_segments(self._front)
 
     def journal(self) -> None:
-        """Turn on the journal of commands."""
+        """Start recording the commands that change the view, for `take_journal`."""
         self._front = self._rules.journal(self._front)
 
     def take_journal(self) -> list[Command]:
@@ -426,7 +437,7 @@ class Broker:
         self._front = self._rules.replay_journal(self._front, _commands(commands))
 
     def seed_range_state(self, range_id: RangeId, next_offset: int, min_seq: int) -> None:
-        """Raise a range's counter and its lowest free segment number, as after a restart."""
+        """Raise a range's offset counter and its next segment number, as after a restart."""
         self._front = self._rules.seed_range_state(
             self._front,
             arguments.range_id(range_id),
@@ -435,7 +446,7 @@ class Broker:
         )
 
     def seed_unrecovered_range(self, range_id: RangeId, min_seq: int) -> None:
-        """Note that a range's end could not be learned. Its consumers get an error until it is."""
+        """Note that a range's end is unknown, so that consumers get an error until it is known."""
         self._front = self._rules.seed_unrecovered_range(
             self._front,
             arguments.range_id(range_id),
@@ -443,9 +454,10 @@ class Broker:
         )
 
     def recover(self) -> None:
-        """Seed each range from its last listed segment, as the source's caller does at a restart.
+        """Restore each range's counters from its last segment, as Malachi does after a restart.
 
-        It asks the backend's stores where a head ends. This is the only call that the source lacks.
+        If that segment is active, the broker asks the backend's stores where it ends. This is the
+        only method that Malachi's `Broker` does not have, because there the server does this work.
         """
         ends = tuple(
             (segment_id, self._backend._end_of(segment_id, segment))  # noqa: SLF001 - only a broker may
@@ -454,7 +466,7 @@ class Broker:
         self._front = self._rules.recover(self._front, ends)
 
     def unrecovered(self, range_id: RangeId) -> bool:
-        """Return whether a range waits for a recovery that learns its end."""
+        """Return whether the broker still has to find out where a range ends."""
         return self._rules.is_unrecovered(self._front, arguments.range_id(range_id))
 
     # Healing and placement.
@@ -481,7 +493,10 @@ class Broker:
         self._front = self._rules.set_broker_attributes(self._front, _attributes(attributes))
 
     def domain_violations(self, metadata: Metadata | None = None) -> dict[str, int]:
-        """Count each topic's segments that span too few domains, in `metadata` or in the view."""
+        """Count, for each topic, the segments whose replicas span too few failure domains.
+
+        It examines `metadata` if you pass it, and otherwise the broker's view.
+        """
         over = arguments.optional("metadata", metadata, Metadata)
         return dict(sorted(placing.domain_violations(self._front, over).items()))
 

@@ -24,9 +24,9 @@ class RequestError(Exception):
     reason: str
     """The name of the refusal, such as `no_such_topic`. After a timeout it is `unavailable`."""
     refusal: Refusal
-    """The refusal with its facts, such as the `end_offset` of `Sealed`."""
+    """The refusal with its details, such as the `end_offset` of `Sealed`."""
     may_have_taken_effect: bool
-    """If false, the request has certainly had no effect, and never will. A read has none."""
+    """If false, the request certainly had no effect and never will. It is false for every read."""
     _is_under_way = False
 
     def __init__(self, operation: Operation | str, refusal: Refusal) -> None:
@@ -56,11 +56,11 @@ class Pending:
 
     @property
     def is_done(self) -> bool:
-        """Whether the client has its answer."""
+        """Whether the client has received its response."""
         return self._answer is not None
 
     def result(self) -> Result:
-        """Return the answer. Raise RequestError if it is a refusal, or if there is none yet."""
+        """Return the response. Raise RequestError if it is a refusal, or has not arrived yet."""
         answer = self._answer
         if answer is None:
             error = RequestError(self.operation, Unavailable())

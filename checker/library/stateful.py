@@ -26,15 +26,16 @@ PICKS = strategies.integers(0, 11)
 
 
 class ClusterMachine(RuleBasedStateMachine):
-    """Makes requests and injects faults, within what the protocol survives.
+    """A Hypothesis state machine that makes requests and injects faults into a `Cluster`.
 
-    Each step is judged by the invariants of the target protocol. Subclass it to add rules and
-    invariants, or override `make_cluster`. Run `YourMachine.TestCase` as a test.
+    It injects only faults that the target protocol is designed to survive, and checks the
+    protocol's invariants after each step. Subclass it to add rules and invariants, or override
+    `make_cluster`. Run `YourMachine.TestCase` as a test.
     """
 
     topic = "t"
     acknowledged: list[Record]
-    """The records that producers were told are stored, oldest first. Each has its own value."""
+    """The records that were acknowledged to producers, oldest first. Each has a unique value."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -45,14 +46,15 @@ class ClusterMachine(RuleBasedStateMachine):
         """The brokers that have lost data since healing last finished."""
 
     def make_cluster(self, seed: int) -> Cluster:
-        """Return the cluster of one example."""
+        """Return the cluster for one test case."""
         return Cluster(brokers=4, seed=seed, segment_max_bytes=100, check_invariants=True)
 
     @cached_property
     def cluster(self) -> Cluster:
-        """The cluster, with the topic. It is formed when a rule first uses it.
+        """The cluster, which already has the test's topic.
 
-        If that is an `@initialize` rule of yours that runs before `form_cluster`, its seed is 0.
+        It is formed when a rule first uses it. If one of your `@initialize` rules uses it before
+        `form_cluster` has run, its seed is 0.
         """
         cluster = self.make_cluster(self._seed)
         cluster.create_topic(self.topic)
@@ -91,13 +93,13 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @rule()
     def consume(self) -> None:
-        """Read the topic. The cluster's own judge checks each page."""
+        """Read the topic. The cluster's invariants check each page."""
         with suppress(RequestError):
             self.cluster.consume(self.topic)
 
     @rule()
     def roll(self) -> None:
-        """Seal the heads."""
+        """Seal the topic's active segments."""
         with suppress(RequestError):
             self.cluster.roll(self.topic)
 
@@ -139,7 +141,7 @@ class ClusterMachine(RuleBasedStateMachine):
             self._unhealed.clear()
 
     def teardown(self) -> None:
-        """Start all nodes. Then each topic must be readable, and the history without anomaly."""
+        """Start all nodes, and check that each topic is readable and that no anomaly occurred."""
         if "cluster" not in vars(self) or sys.exception() is not None:
             return
         self.cluster.partition()
