@@ -1,4 +1,4 @@
-"""The guide's examples are programs that work for a user who has only the wheel.
+"""The manual's Python examples are programs that work for a user who has only the wheel.
 
 A block of text after an example is what it prints. `tests/project/test_docs.py` runs the commands.
 """
@@ -18,7 +18,8 @@ from malachi_model.checker.library import api_page
 from tests.project.test_docs import DOCS, blocks_of, is_shown
 from tests.support.installs import PLAIN, environment, run_there, variables, wheel
 
-BLOCKS = blocks_of(DOCS / "guides" / "python.md")
+PAGES = ("guides/python.md", "guides/python-checks.md", "reference/python-library.md")
+BLOCKS = [block for page in PAGES for block in blocks_of(DOCS / page)]
 EXAMPLES = [
     (code, shown if next_kind == "text" else "")
     for (_, kind, code), (_, next_kind, shown) in pairwise([*BLOCKS, ("", "", "")])
@@ -28,7 +29,7 @@ EXAMPLES = [
 
 @pytest.fixture
 def folder(tmp_path):
-    """A folder outside the checkout, with each example and each file of the guide."""
+    """A folder outside the checkout, with each example and each file that the pages show."""
     files = {name: text for name, _, text in BLOCKS if name}
     files |= {f"example_{number}.py": code for number, (code, _) in enumerate(EXAMPLES)}
     for name, text in files.items():

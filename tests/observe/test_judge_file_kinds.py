@@ -344,7 +344,7 @@ def test_the_last_line_counts_the_cases_that_failed(typed, golden):
 
 @pytest.mark.parametrize(("other", "exit_code"), [("commands", 0), ("produce", 3)])
 def test_the_report_says_which_required_checks_passed(typed, tmp_path, golden, other, exit_code):
-    guide = (DATA.parents[1] / "docs" / "guides" / "check-a-cluster.md").read_text("utf-8")
+    guide = (DATA.parents[1] / "docs" / "guides" / "find-the-cause.md").read_text("utf-8")
     log = guide.partition("`night.jsonl`:\n\n```json\n")[2].partition("```")[0]
     (tmp_path / "log").write_text(log.replace("2, 80", "3, 120"))
 

@@ -146,7 +146,7 @@ def trace(
     NODE is the node's Erlang name, such as malachi@10.0.0.1. The command uses Erlang's call
     tracing, so the node needs OTP 27 or later, but you do not have to change its code. The Erlang
     cookie is read from the environment variable MALACHI_COOKIE. Press Ctrl-C to stop tracing. See
-    docs/guides/check-a-cluster.md.
+    docs/guides/find-the-cause.md.
 
     Exit codes: 0 the log is complete; 2 the node cannot be traced; 4 the log ends with a gap; 5 the
     node had no event.

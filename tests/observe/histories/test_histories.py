@@ -566,7 +566,7 @@ def test_every_line_of_a_history_fits_the_published_schema() -> None:
 def test_the_recorder_of_the_manual_writes_what_the_schema_says(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page_path = Path(__file__).parents[3] / "docs" / "reference" / "histories.md"
+    page_path = Path(__file__).parents[3] / "docs" / "guides" / "check-a-history.md"
     recorder = page_path.read_text("utf-8").split("```python\n")[1].split("```")[0]
     monkeypatch.chdir(tmp_path)
 

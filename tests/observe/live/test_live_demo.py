@@ -216,23 +216,19 @@ def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
     assert is_shown(shown, capsys.readouterr().out)
 
 
-def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_shell(tmp_path):
-    pages = (ROOT / "docs" / each for each in ("guides/check-a-cluster.md", "reference/live.md"))
-    blocks = BLOCK.findall("".join(each.read_text("utf-8") for each in pages))
-    files = {name: text for name, kind, text in blocks if kind == "toml" and "\ndo = " in text}
-    every = ["kill", "pause", "cut-off", "split"]
-    uncut = ["kill", "pause", "split"]
-    expected = {
-        "faults.toml": ["kill"],
-        "compose.toml": every,
-        "kubernetes.toml": uncut,
-        "directed.toml": ["kill", "wipe", "split"],
-    }
+@pytest.mark.parametrize(
+    ("page", "names"),
+    [("guides/check-a-cluster.md", ["pause"]), ("reference/live.md", ["kill", "split"])],
+)
+def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_shell(
+    page, names, tmp_path
+):
+    blocks = BLOCK.findall((ROOT / "docs" / page).read_text("utf-8"))
+    (text,) = (text for _, kind, text in blocks if kind == "toml" and "\ndo = " in text)
+    (tmp_path / "faults.toml").write_text(text)
 
-    assert set(files) == set(expected)
-    for name, text in files.items():
-        (tmp_path / name).write_text(text)
-        faults = read_plan(tmp_path / name).faults
-        assert [each.name for each in faults] == expected[name]
-        for action in (one for each in faults for one in (each.do, each.undo) if one):
-            subprocess.run(["sh", "-n", "-c", action.args[0]], check=True)  # noqa: S607
+    faults = read_plan(tmp_path / "faults.toml").faults
+
+    assert [each.name for each in faults] == names
+    for action in (one for each in faults for one in (each.do, each.undo) if one):
+        subprocess.run(["sh", "-n", "-c", action.args[0]], check=True)  # noqa: S607

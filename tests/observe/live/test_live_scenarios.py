@@ -158,9 +158,9 @@ def test_the_scenario_of_the_manual_is_played(on_demo, tmp_path):
     for name, _, text in BLOCK.findall(MANUAL):
         if name:
             (tmp_path / name).write_text("\ufeff" + text, "utf-8", newline="\r\n")
-    plan = fault_commands.read_plan(tmp_path / "directed.toml")
-    for name in CLOSED_BY:
-        files.check_fit(files.load_scenario(name), plan, 3, "directed.toml")
+    plan = fault_commands.read_plan(tmp_path / "faults.toml")
+    for name in CLOSED_BY.keys() - {"blank-primary"}:  # it needs `wipe`, which that file lacks
+        files.check_fit(files.load_scenario(name), plan, 3, "faults.toml")
 
     assert on_demo(tmp_path / "restart.toml")[1]["result"] == "not shown"
 
