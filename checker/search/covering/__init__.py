@@ -1,5 +1,5 @@
 """The covering search: nodes on a network that may lose, delay and repeat every message.
 
-`docs/reference/covering-search.md` explains why it misses nothing. Read `system` first, then
+`docs/maintainers/covering-search.md` explains why it misses nothing. Read `system` first, then
 `node_sets`, `search` and `witnesses`.
 """
