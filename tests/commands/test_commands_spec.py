@@ -71,7 +71,7 @@ def test_every_word_of_a_refusal_leads_to_its_clauses(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("word", "clause"), [("latch", "ROL-1"), ("skip", "RDG-20"), ("Hole", "RDG-4")]
+    ("word", "clause"), [("latch", "ROL-1"), ("skip", "RDG-20"), ("Gap", "RDG-4")]
 )
 def test_any_word_leads_to_the_clauses_that_say_it(word: str, clause: str) -> None:
     found = find(word)
