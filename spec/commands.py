@@ -89,7 +89,7 @@ class MergeRanges:
 
 @dataclass(frozen=True, slots=True)
 class RegisterSegment:
-    """Open a segment as the write head of a range."""
+    """Open a segment as the active segment of a range."""
 
     tag: ClassVar[str] = "register_segment"
 
@@ -101,7 +101,7 @@ class RegisterSegment:
 
 @dataclass(frozen=True, slots=True)
 class SealSegment:
-    """Record the length that closing a segment answered."""
+    """Seal a segment at the length that its fence returned."""
 
     tag: ClassVar[str] = "seal_segment"
 
@@ -175,7 +175,7 @@ class BeginMigration:
 
 @dataclass(frozen=True, slots=True)
 class EndMigration:
-    """Clear the mark."""
+    """Note that a topic is no longer moving to another vnode."""
 
     tag: ClassVar[str] = "end_migration"
 
@@ -184,7 +184,7 @@ class EndMigration:
 
 @dataclass(frozen=True, slots=True)
 class ExtractTopic:
-    """Take a topic out whole."""
+    """Take a topic out of a vnode, with its ranges and segments."""
 
     tag: ClassVar[str] = "extract_topic"
 

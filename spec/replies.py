@@ -42,7 +42,7 @@ class Appended:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """What a read found, each record with its offset; perhaps none."""
+    """The records that a read found, each with its offset. There may be none."""
 
     records: tuple[Record, ...]
 
@@ -54,14 +54,14 @@ class Eof:
 
 @dataclass(frozen=True, slots=True)
 class Unexpected:
-    """An answer outside the protocol."""
+    """A reply that the protocol does not define."""
 
     answer: str
 
 
 @dataclass(frozen=True, slots=True)
 class Exported:
-    """A topic taken out of a vnode whole, or none where it was not known."""
+    """A topic that was taken out of a vnode, or none if the vnode did not have it."""
 
     topic: TopicExport | None
 
@@ -83,14 +83,14 @@ class Planned:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Something was asked for and is not answered with success."""
+    """The base class of all replies that report a failure."""
 
     name: ClassVar[str] = "refusal"
     is_definite: ClassVar[bool] = True
-    """Whether what was asked for certainly did not happen, and will not.
+    """Whether the request certainly had no effect, and never will.
 
-    Of a produce over several ranges it speaks of the group that was refused: those before it stay
-    (PRD-20).
+    If a produce spans several ranges, this concerns only the batch that was refused. The batches
+    before it remain stored (PRD-20).
     """
 
 

@@ -57,7 +57,7 @@ class Record:
     headers: tuple[tuple[bytes, bytes], ...] = ()
     timestamp: Millis = Millis(0)
     offset: Offset | None = None
-    """Assigned by the primary of the segment; none before."""
+    """The offset that the segment's primary assigned, or None if the record is not stored yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class Segment:
 
     range_id: RangeId
     replica_set: tuple[Broker, ...]
-    """The head is the primary."""
+    """The first broker is the primary."""
     start_offset: Offset
     state: State = State.ACTIVE
     length: Count | None = None
@@ -100,7 +100,7 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The write head of a range as one frontend caches it."""
+    """The active segment of a range, as one frontend caches it."""
 
     id: SegmentId
     start_offset: Offset
@@ -111,7 +111,7 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class Roll:
-    """A fence that a frontend owes a range."""
+    """A pending roll: an active segment that a frontend still has to fence and seal."""
 
     range_id: RangeId
     segment_id: SegmentId
@@ -122,7 +122,7 @@ class Roll:
 
 @dataclass(frozen=True, slots=True)
 class Fencing:
-    """A fence that was sent and whose answer has not been recorded."""
+    """A fence that was sent, and whose reply has not been recorded."""
 
     segment_id: SegmentId
     sent_at: Millis
@@ -162,7 +162,7 @@ class TopicPolicy:
 
 
 class Cursor(NamedTuple):
-    """A position in a range's stream: index into its history sources, offset there."""
+    """A consumer's position: the index of an ancestor or the range itself, and an offset there."""
 
     source: int
     offset: Offset

@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import RangeId, TopicName
 
 
 class Change(NamedTuple):
-    """Two listings of one name, one after the other."""
+    """Two consecutive versions of the metadata under one topic name."""
 
     before: Listing
     after: Listing

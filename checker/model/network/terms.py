@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """The promises of one revision. The defaults are those of the chapter."""
+    """The guarantees of one revision of the target. The defaults are the current ones."""
 
     unpromised: frozenset[str] = frozenset()
     """The names of the invariants that are not judged."""

@@ -67,7 +67,7 @@ class Breach(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """One state of a name in the control plane, whichever vnode had it."""
+    """One version of the metadata under a topic's name, on whichever vnode it was."""
 
     topic: Topic
     positions: Map[tuple[Group, RangeId], Cursor] = Map()
@@ -86,21 +86,21 @@ class Call:
     request: RequestId
     operation: Operation
     since: int
-    """The index of its topic's listing at that time, or for a change of brokers, their state."""
+    """The version of the topic's metadata at that time, or of the brokers if it changes them."""
     promised: Map[RangeId, int]
     result: Result | None = None
     until: int | None = None
-    """The index of its topic's listing when the frontend answered."""
+    """The version of the topic's metadata when the frontend responded."""
 
 
 @dataclass(slots=True)
 class Truth:
-    """All that the judges may look at. No role sees any of it."""
+    """The state of the whole cluster, which invariants can inspect but no node can see."""
 
     settings: Settings
     stores: Mapping[Broker, Store]
     listings: Mapping[TopicName, Sequence[Listing]]
-    """The states that each name has had, oldest first. See `history`."""
+    """All versions of the metadata under each topic name, oldest first. See `history`."""
     written: Mapping[SegmentId, Span]
     """The records that were first stored at each offset of a segment, even if they are gone."""
     calls: Mapping[RequestId, Call]
@@ -110,11 +110,11 @@ class Truth:
     latest_clock: int = 0
     """The highest time that a coordinator's clock has shown at a tick."""
     memberships: tuple[Membership, ...] = (Membership(),)
-    """The states that the brokers have had, oldest first, whichever vnode had each first."""
+    """All versions of the list of brokers, oldest first, from whichever vnode had each first."""
     terms: Terms = CURRENT
 
     def history(self, name: TopicName) -> Sequence[Listing]:
-        """Return the states that a name has had. The first is from before the run."""
+        """Return all versions of a topic's metadata. The first one is from before the run."""
         return self.listings.get(name) or (Listing(Topic(name)),)
 
     def topic(self, name: TopicName) -> Topic:
@@ -152,7 +152,7 @@ class Truth:
         return list(dict.fromkeys(form for form in forms if form is not None))
 
     def content(self, segment: Segment) -> Span:
-        """Return the records of a segment: those below its seal, or all that a head was given."""
+        """Return a segment's records: those below its seal, or all of them if it is active."""
         written = self.written.get(segment.id, Span(segment.start))
         return written if segment.seal is None else written.between(written.start, segment.seal.end)
 
