@@ -261,5 +261,5 @@ def test_the_report_names_the_clause_of_a_broken_invariant(copy, capsys):
 
     said = capsys.readouterr().out
     assert "\nROL-5, ROL-3, ROL-9, ROL-48, ROL-6\n" in said
-    assert "  ROL-6: `record_seal` sets the range's counter" in said
+    assert "  ROL-6: `record_seal` sets the range's offset counter" in said
     assert "a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]" in said
