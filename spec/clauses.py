@@ -43,9 +43,9 @@ class Clause:
     commands: tuple[str, ...]
     replies: tuple[str, ...]
     properties: tuple[str, ...]
-    page: str
-    """The name of the page that has it, such as `rolling` or `target/store`."""
     chapter: str
+    page: str = ""
+    """The name of the page that has it, such as `rolling` or `target/store`."""
 
 
 @cache
@@ -65,10 +65,10 @@ def page(name: str) -> str:
     return files("malachi_model.spec").joinpath(f"{name}.md").read_text(encoding="utf-8-sig")
 
 
-def clauses_of(page_name: str, text: str) -> tuple[Clause, ...]:
-    """Parse the clauses in the text of a page."""
+def clauses_of(chapter: str, text: str) -> tuple[Clause, ...]:
+    """Parse the clauses in the text of a chapter, or of one of its pages such as `target/store`."""
     sections = _HEADINGS.split(text)
-    return tuple(_clause(page_name, section) for section in sections if _CLAUSE.match(section))
+    return tuple(_clause(chapter, section) for section in sections if _CLAUSE.match(section))
 
 
 def clause_of(clause_id: str) -> Clause:
@@ -105,6 +105,6 @@ def _clause(page_name: str, section: str) -> Clause:
         commands=names.get("Commands", ()),
         replies=names.get("Replies", ()),
         properties=names.get("Properties", ()),
-        page=page_name,
         chapter=page_name.partition("/")[0],
+        page=page_name,
     )

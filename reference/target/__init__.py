@@ -10,5 +10,5 @@ Each role is a pure function, `step(state, event) -> (state, messages)`:
 - `coordinator` fails over, heals, applies retention and sweeps. `pacing` limits its traffic.
 
 Read `values` and `messages` first, then `store` and `closing`: these four hold the argument that no
-acknowledged record is lost. `spec/target.md` says the same in prose.
+acknowledged record is lost. `spec/target.md` and `spec/target/` say the same in prose.
 """

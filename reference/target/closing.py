@@ -1,9 +1,9 @@
-"""Closing a head: fence its replicas, level their tails, and record the seal.
+"""Closing an active segment: fence its replicas, catch up the shorter ones, and record the seal.
 
-A roll, a split, a deletion and a failover all close a head in this one way. Frontends and
+A roll, a split, a deletion and a failover all close a segment in this one way. Frontends and
 coordinators do it, any number of them at once.
 
-A head is sealed where a majority of its replicas is fenced at the same end. That is safe for two
+A segment is sealed where a majority of its replicas is fenced at the same end. That is safe for two
 reasons. This majority shares a replica with the majority of each acknowledgement, and that replica
 confirmed the record before its fence: so the seal lies above the record. And all of this majority
 hold every record below the seal: so it can be read after a disk is lost.
@@ -19,7 +19,7 @@ from malachi_model.spec.values import replace
 
 @dataclass(frozen=True, slots=True)
 class Closing:
-    """A head that a node is closing."""
+    """An active segment that a node is closing."""
 
     segment: Segment
     ends: Map[Disk, int] = Map()
@@ -27,7 +27,7 @@ class Closing:
 
 
 def fences(segment: Segment) -> Sends:
-    """[TGT-18] Ask every replica of a head to fence its copy."""
+    """[TGT-18] Ask every replica of an active segment to fence its copy."""
     return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)
 
 
@@ -44,7 +44,7 @@ def is_agreed(closing: Closing, end: int) -> bool:
 
 
 def write_backs(closing: Closing) -> Sends:
-    """[TGT-19] Once a majority is fenced, let each copy be filled from each longer one.
+    """[TGT-19] Once a majority is fenced, ask each longer copy to catch up each shorter one.
 
     The longest alone would not do as the source: it may have died, or be cut off from the others.
     """
@@ -61,7 +61,7 @@ def write_backs(closing: Closing) -> Sends:
 
 
 def level(before: Closing, heard: Closing) -> Sends:
-    """[TGT-19] Return the write-backs that a report has made necessary, and none a second time.
+    """[TGT-19] Return only those requests for catching up that the latest report has added.
 
     A copy that has grown is asked again: what it sent before no longer fills the shorter one.
     """

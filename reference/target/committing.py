@@ -20,7 +20,7 @@ def ask(job: Job, commit: Commit) -> Wait:
 
 
 def proceed(job: Job, commit: Commit, view: Topic) -> Wait | Result:
-    """[TGT-62] Check the cursor by a view, or if it lies in a head, by a read there."""
+    """[TGT-62] Check the cursor against a view or, in an active segment, by reading there."""
     if job.is_checked:
         # The vnode may have stored the position, so a late view must not refuse it.
         return Wait(job)

@@ -107,7 +107,7 @@ def successors(view: Topic, retired: RangeId) -> tuple[Successor, ...]:
 
 
 def read_at(job: Job, view: Topic, read: Read) -> Wait:
-    """[TGT-41] Ask those replicas that can serve a segment, or close a head that cannot be read."""
+    """[TGT-41] Ask the replicas that can serve a segment, or close one that cannot be read."""
     segment = read.segment
     if segment.seal is not None:
         # Any one replica may be dead, short or damaged. The first answer counts.

@@ -33,7 +33,7 @@ class Start:
     """A node starts. Of its state, only the fields that its class names in `DURABLE` are left."""
 
     fresh_id: int
-    """An id that no disk of this broker has had. A store formats a blank disk with it."""
+    """An id that no disk of this broker has had. A store formats an empty disk with it."""
 
 
 @dataclass(frozen=True, slots=True)

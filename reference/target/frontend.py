@@ -210,7 +210,7 @@ def hear_reply(front: Frontend, reply: Reply) -> Stepped:  # noqa: PLR0911 - one
             return _advance(front, job, ask(front, job))
         case Decided(_, result):
             if job.segment is not None:
-                # One `OpenSegment` was refused, but another got a head, which may have the batch.
+                # One `OpenSegment` was refused, but another got a segment that may have the batch.
                 return front, ()
             return _advance(front, job, result)
         case Audited() | Inventory():
@@ -296,14 +296,14 @@ def tick(front: Frontend, suspects: frozenset[Broker]) -> Stepped:
         job = front.jobs[request]
         job = replace(job, ticks=job.ticks + 1, silence=job.silence + 1)
         if job.closing is not None:
-            # A write-back may have been lost. It is asked for again when the ends are heard again.
+            # A tail may have been lost. The job asks for it again when it next hears the ends.
             job = replace(job, closing=closing.Closing(job.closing.segment))
         head = job.segment if job.segment is not None and job.segment.seal is None else None
         if head is not None and (
             job.silence >= front.settings.patience or head.primary.broker in suspects
         ):
             # A primary that is alive may still be cut off from its followers. No failure detector
-            # sees that, so the frontend keeps the next head away from it.
+            # sees that, so the frontend keeps the next segment away from that broker.
             job = replace(job, given_up=head.id)
             front = replace(front, suspects=front.suspects | {head.primary.broker})
         is_late = job.ticks >= front.settings.timeout

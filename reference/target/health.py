@@ -79,7 +79,7 @@ def verdict(settings: Settings, survey: Survey) -> Health:
     """[TGT-64] List all that keeps healing from being finished."""
     if vnodes := _silent_vnodes(settings, survey):
         return Health(tuple(Obstacle(Reason.SILENT, vnode) for vnode in vnodes))
-    # A dead broker is an obstacle even if it has no copies: the next head may list it.
+    # A dead broker is an obstacle even if it has no copies: the next segment may be put on it.
     obstacles = [Obstacle(Reason.SILENT, broker) for broker in _silent_brokers(settings, survey)]
     for vnode in sorted(survey.audits):
         obstacles += _obstacles_at(survey, survey.audits[vnode])
@@ -93,7 +93,7 @@ def _obstacles_at(survey: Survey, audit: Audited) -> Iterator[Obstacle]:
         for broker, inventory in survey.inventories.items()
     )
     if audit.membership != membership or not knows_disks:
-        # It could still open a head on a lost disk, and that head would not survive the next loss.
+        # The vnode could still open a segment on a lost disk, which would not survive another loss.
         yield Obstacle(Reason.BEHIND, audit.vnode)
     for segment in audit.segments:
         for disk in segment.replicas:
@@ -104,7 +104,7 @@ def _obstacles_at(survey: Survey, audit: Audited) -> Iterator[Obstacle]:
 
 
 def _flaw_of(inventory: Inventory | None, disk: Disk, segment: Segment) -> Reason | None:
-    """Return what is wrong with a listed copy. That of a head may lag: a majority has the rest."""
+    """Return what is wrong with a replica's copy. A copy of an active segment is allowed to lag."""
     if inventory is None:
         return Reason.SILENT
     if inventory.disk != disk:

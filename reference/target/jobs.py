@@ -23,7 +23,7 @@ class Job:
     silence: int = 0
     """How many ticks it has waited for that segment."""
     given_up: SegmentId | None = None
-    """A head that has refused it or kept silent, and that it will close if it is still listed."""
+    """A segment whose primary refused or did not reply. The job closes it if it is still active."""
     closing: Closing | None = None
     view: Topic | None = None
     """Of a consume: the view in which it found its segment."""
@@ -57,7 +57,7 @@ def turn_to(job: Job, segment: Segment) -> Job:
 
 
 def close(job: Job, head: Segment) -> Wait:
-    """Begin to close a head. The job goes on with the view that the seal brings."""
+    """Begin to close an active segment. The job goes on with the view that the seal brings."""
     if job.closing is None or job.closing.segment.id != head.id:
         job = replace(job, closing=Closing(head))
     return Wait(job, fences(head))

@@ -8,9 +8,9 @@ from malachi_model.spec.replies import NoSuchRange, NoSuchTopic, Ok
 
 
 def command(job: Job, wanted: TopicCommand, view: Topic) -> Wait:
-    """[TGT-43] Close a head that a command has retired, or else send the command for this version.
+    """[TGT-43] Close the active segment of a retired range, or else send the vnode the command.
 
-    The vnode replies with views until the command is applied and no such head is left.
+    The vnode replies with views until the command is applied and no such segment is left.
     """
     head = view.retired_head()
     if head is not None:
@@ -19,7 +19,7 @@ def command(job: Job, wanted: TopicCommand, view: Topic) -> Wait:
 
 
 def roll(job: Job, wanted: Roll, view: Topic) -> Wait | Result:
-    """[TGT-44] Close the head that the range has in the job's first view, and no later one."""
+    """[TGT-44] Close the range's active segment from the job's first view, and no later one."""
     if job.segment is None:
         if wanted.range_id not in view.metadata.ranges:
             return NoSuchRange()

@@ -18,7 +18,7 @@ class Transfer:
     """A copy that a source was asked to send to a broker."""
 
     end: int
-    """Where the copy ends when it is whole."""
+    """Where the copy ends when it is complete."""
     tries: int
     ticks_left: int
     """For how long it counts as under way. At 0, the next source may be asked."""
@@ -101,6 +101,6 @@ def _start(
 
 
 def _end_of(message: SendTail) -> int:
-    """Return the end of a sealed segment's tail. That of a head is unknown, and is not paced."""
+    """Return the end of a tail. An active segment's tail counts as empty, so it is never paced."""
     seal = message.segment.seal
     return message.start if seal is None else seal.end

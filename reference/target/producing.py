@@ -1,7 +1,7 @@
 """A produce at a frontend: get a batch into exactly one segment.
 
-The batch goes to one head at a time. It goes to the next only when a store has said that it is
-`Absent` from the last. If the primary cannot say, the frontend closes the head and asks a replica.
+The batch goes to one segment at a time. It goes to the next only when a store has said that it is
+`Absent` from the last. If the primary cannot say, the frontend seals it and asks a replica.
 
 A batch whose keys fall into several ranges is divided, and each part goes on as a batch of its own.
 """
@@ -25,7 +25,7 @@ from malachi_model.spec.vocabulary import Broker, Offset, Placement, RangeId
 
 
 def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
-    """[TGT-37] Ask the vnode for a head, or for news of the segment that may have the batch."""
+    """[TGT-37] Ask the vnode for an active segment, or about the one that may have the batch."""
     if job.segment is not None:
         return Wait(job, to_vnode=Fetch(job.request, produce.topic, job.segment.id))
     key = produce.records[0].key
@@ -60,7 +60,7 @@ def divide(job: Job, produce: Produce, view: Topic) -> tuple[Job, ...]:
 
 
 def proceed(job: Job, produce: Produce, view: Topic, suspects: frozenset[Broker]) -> Wait | Result:
-    """[TGT-38] Take the next step with a view. It may be old: a fenced head confirms nothing."""
+    """[TGT-38] Take the next step with a view, which may be old: fenced copies confirm nothing."""
     if job.segment is not None:
         return _follow_up(job, produce, job.segment, view)
     range_id = view.range_for(produce.records[0].key)
@@ -103,5 +103,5 @@ def acknowledge(produce: Produce, stored: Stored) -> Placement:
 
 
 def leave_segment(job: Job, produce: Produce, absent: Absent, suspects: frozenset[Broker]) -> Wait:
-    """[TGT-39] Look for another head, now that the batch is known not to be in this segment."""
+    """[TGT-39] Look for another segment, now that the batch is known not to be in this one."""
     return ask(replace(job, segment=None, given_up=absent.segment_id), produce, suspects)

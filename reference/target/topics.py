@@ -47,13 +47,13 @@ def open_segment(
     suspects: Collection[Broker],
     now: int,
 ) -> Topic | Refusal:
-    """[TGT-22] Give the range of a key a head, at its edge, unless a head is in the way."""
+    """[TGT-22] Open a segment in a key's range, unless it or an ancestor has an active one."""
     range_id = topic.range_for(key)
     if range_id is None:
         return RangeSealed() if topic.exists else NoSuchTopic()
     if topic.head_before(range_id) is not None:
-        # Its own head: two frontends asked at once. An ancestor's head: a stale frontend can still
-        # write there, and consumers would get that record before older ones of the same key.
+        # If the range itself has one, two frontends asked at once. If an ancestor has one, a stale
+        # frontend can still write there, and consumers would get one key's records out of order.
         return topic
     log = topic.logs[range_id]
     segment_id = SegmentId(range_id, Sequence(log.next_seq))
@@ -65,17 +65,17 @@ def open_segment(
 
 
 def record_seal(topic: Topic, message: RecordSeal, now: int) -> Topic:
-    """[TGT-25] Seal a head."""
+    """[TGT-25] Seal an active segment."""
     segment = topic.segment(message.segment_id)
     if segment is None or segment.seal is not None:
-        # Two nodes that close one head can find different ends, and each is safe. The first one
+        # Two nodes that close one segment can find different ends, and each is safe. The first one
         # counts, because the next segment may already begin there.
         return topic
     return _with_segment(topic, replace(segment, seal=Seal(message.end, message.size, now)))
 
 
 def move_replica(topic: Topic, message: MoveReplica) -> Topic:
-    """[TGT-26] List a healed copy of a sealed segment in the place of another."""
+    """[TGT-26] Replace one replica of a sealed segment by a disk that has a healed copy."""
     segment = topic.segment(message.segment_id)
     if segment is None or segment.moves != message.moves:
         # Another move came first. Since then, the sweep has been free to delete the new copy.
@@ -85,7 +85,7 @@ def move_replica(topic: Topic, message: MoveReplica) -> Topic:
 
 
 def expire(topic: Topic, segment_id: SegmentId) -> Topic:
-    """[TGT-27] Stop listing a sealed segment and all before it. The sweep deletes the copies."""
+    """[TGT-27] Drop a sealed segment and all earlier ones. The sweep deletes the copies."""
     last = topic.segment(segment_id)
     if last is None:
         return topic

@@ -1,4 +1,4 @@
-"""Brief views: the few segments of a topic that one request needs."""
+"""Partial views: the few segments of a topic that one request needs."""
 
 from malachi_model.reference.target.messages import Fetch, Place
 from malachi_model.reference.target.values import Log, Segment, Topic
@@ -18,7 +18,7 @@ def fetched(topic: Topic, fetch: Fetch) -> Topic:
 def brief(topic: Topic, wanted: Segment | None = None) -> Topic:
     """[TGT-57] Return a view with one wanted segment, and the first and the last of each range.
 
-    A consumer enters a range at its first segment. The last one shows the head and the edge.
+    A consumer enters a range at its first segment. The last one shows where the log ends.
     """
     logs = Map((range_id, _shortened(log, wanted)) for range_id, log in topic.logs.items())
     return replace(topic, logs=logs)

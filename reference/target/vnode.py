@@ -62,17 +62,17 @@ from malachi_model.spec.vocabulary import Broker, RangeId, TopicName, VnodeId
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A head that takes no records yet. No view shows it, so the vnode may still drop it."""
+    """A segment that takes no records yet. No view shows it, so the vnode may still drop it."""
 
     number: int
     head: Segment
     key: bytes | None
     suspects: frozenset[Broker]
-    """The key and the suspects for which the head was chosen."""
+    """The key and the suspects for which the segment was chosen."""
     present: frozenset[Disk] = frozenset()
     """Those of its disks that have answered."""
     waiting: frozenset[tuple[Address, RequestId]] = frozenset()
-    """The requests that want this head, with their frontends."""
+    """The requests that wait for this segment, with their frontends."""
     ticks: int = 0
 
     @property
@@ -237,14 +237,14 @@ def _entry_of(vnode: Vnode, name: TopicName) -> Entry:
     return vnode.entries.get(name, Entry(Topic(name)))
 
 
-# Opening a head.
+# Opening a segment.
 
 
 def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> Stepped:
-    """[TGT-54] Choose a head for a key, and ask its disks whether they are there.
+    """[TGT-54] Choose a new segment for a key, and ask its disks whether they are there.
 
-    A head that opened on a majority of lost disks could never be fenced, and nobody could tell that
-    it has no records. Its range would take none for ever.
+    A segment that opened on a majority of lost disks could never be fenced, and nobody could tell
+    that it has no records. Its range would take none for ever.
     """
     request, key = message.request, message.key
     topic = _entry_of(vnode, message.topic).topic
@@ -268,10 +268,10 @@ def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> 
 
 
 def count_present(vnode: Vnode, message: Present, now: int) -> Stepped:
-    """[TGT-55] Note that a disk of a proposed head is there, and open the head at a majority."""
+    """[TGT-55] Note that a disk of a proposed segment is there, and open it at a majority."""
     for proposal in vnode.proposals.values():
         # An answer to an earlier proposal does not count. The disk may have been lost between the
-        # two, when no segment listed it.
+        # two, when it was in no replica set.
         if proposal.number == message.proposal:
             heard = replace(proposal, present=proposal.present | {message.disk})
             if len(heard.present) < heard.head.majority:
@@ -281,7 +281,7 @@ def count_present(vnode: Vnode, message: Present, now: int) -> Stepped:
 
 
 def open_head(vnode: Vnode, proposal: Proposal, now: int) -> Stepped:
-    """[TGT-55] Add a proposed head to its log, if the vnode would still choose it."""
+    """[TGT-55] Add a proposed segment to its log, if the vnode would still choose it."""
     range_id, key = proposal.head.id.range_id, proposal.key
     entry = _entry_of(vnode, range_id.topic)
     settings = vnode.membership.applied_to(vnode.settings)
@@ -332,7 +332,7 @@ def _drop(vnode: Vnode, proposals: Iterable[Proposal]) -> Stepped:
 
 
 def _new_head(before: Topic, opened: Topic, key: bytes | None) -> Segment | None:
-    """Return the head that an opening has given the range of a key, if it has given it one."""
+    """Return the segment that an opening has given the range of a key, if it has given it one."""
     range_id = opened.range_for(key)
     if range_id is None or opened.logs[range_id].head == before.logs[range_id].head:
         return None
@@ -347,7 +347,7 @@ def _with_proposal(vnode: Vnode, proposal: Proposal) -> Vnode:
 
 
 def operate(entry: Entry, message: Operate) -> Answered:
-    """[TGT-30, TGT-31] Apply a command once, and confirm it when its retired heads are sealed.
+    """[TGT-30, TGT-31] Apply a command once, and confirm it when no retired range is still open.
 
     Until then the reply is a view, from which the frontend sees what it has to do first.
     """
@@ -366,7 +366,7 @@ def operate(entry: Entry, message: Operate) -> Answered:
         if not topic.exists:
             entry = replace(entry, positions=Map())
     if entry.topic.retired_head() is not None:
-        # A stale frontend can still write to that head, so the range is not yet sealed or gone.
+        # A stale frontend can still write to that segment, so the range is not yet sealed or gone.
         return entry, View(request, entry.topic)
     return entry, _recall(entry, request)
 
@@ -435,17 +435,17 @@ def list_topics(vnode: Vnode, coordinator: Address, ring: Ring) -> Sends:
 
 
 def check_primary(topic: Topic, message: RecordSeal) -> Sends:
-    """[TGT-24] Ask the primary of a head that is sealed without a record for its disk."""
+    """[TGT-24] When a segment is sealed without records, check that its primary's disk exists."""
     head = topic.segment(message.segment_id)
     if head is None or head.seal is not None or message.end != head.start:
         return ()
-    # If that disk is lost, and the other brokers are suspected, the next head gets it again. Until
-    # this vnode's next tick, a produce would open and close one empty segment after the other.
+    # If that disk is lost, and the other brokers are suspected, the next segment gets it again.
+    # Until this vnode's next tick, a produce would open and close one empty segment after another.
     return (Send(head.primary.broker, CheckDisk(head.primary)),)
 
 
 def note_disk(vnode: Vnode, message: Formatted) -> Vnode:
-    """[TGT-24] List a broker's new disk for the segments that open from now on."""
+    """[TGT-24] Use a broker's new disk for the segments that open from now on."""
     if vnode.disks.get(message.old.broker) != message.old:
         # A late report could otherwise bring back a disk that has been lost since.
         return vnode

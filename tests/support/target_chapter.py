@@ -1,4 +1,4 @@
-"""What the target's chapter derives from the code: three tables, and its pictures."""
+"""What the target's chapter derives from the code: its generated tables, and its pictures."""
 
 import ast
 import inspect
@@ -77,10 +77,14 @@ def message_rows() -> list[tuple[str, ...]]:
                 ", ".join(receivers),
                 fields_of(kind),
                 first_paragraph(inspect.getdoc(kind)),
-                sentence_of(kind) or "",
             )
         )
     return rows
+
+
+def guarantee_rows() -> list[tuple[str, ...]]:
+    sentences = {kind.__name__: sentence_of(kind) for kind in get_args(messages.Message)}
+    return [(f"`{name}`", sentence) for name, sentence in sentences.items() if sentence]
 
 
 def invariant_rows(invariants) -> list[tuple[str, ...]]:
@@ -90,33 +94,28 @@ def invariant_rows(invariants) -> list[tuple[str, ...]]:
     ]
 
 
-def with_table(page: Path, heading: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
-    """Return a page's text, with new rows in the table whose first column has this heading."""
+def with_table(text: str, heading: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
+    """Replace the table whose first column has this heading."""
     lines = [heading, ("---",) * len(heading), *rows]
     table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-    pattern = rf"(?m)^\| {heading[0]} \|.*\n(?:\|.*\n)*"
-    text, count = re.subn(pattern, lambda _: table, page.read_text("utf-8"))
-    assert count == 1, f"{page.name} has {count} tables that begin with {heading[0]!r}"
+    text, count = re.subn(rf"(?m)^\| {heading[0]} \|.*\n(?:\|.*\n)*", lambda _: table, text)
+    assert count == 1, f"the page has {count} tables that begin with {heading[0]!r}"
     return text
 
 
 def derived_pages() -> dict[Path, str]:
-    """Return the pages that have a derived table, with that table as the code has it now."""
-    tables = {
-        "messages.md": (
-            ("message", "from", "to", "fields", "meaning", "guarantee"),
-            message_rows(),
-        ),
-        "guarantees.md": (
-            ("safety invariant", "what holds", "rules"),
-            invariant_rows(SAFETY_INVARIANTS),
-        ),
-        "liveness.md": (
-            ("liveness invariant", "what holds", "rules"),
-            invariant_rows(SERVICE_INVARIANTS),
-        ),
-    }
-    return {CHAPTER / name: with_table(CHAPTER / name, *table) for name, table in tables.items()}
+    """Return the pages that have derived tables, with those tables as the code has them now."""
+    columns = ("what holds", "rules")
+    tables = (
+        ("messages.md", ("message", "from", "to", "fields", "meaning"), message_rows()),
+        ("messages.md", ("kind of message", "guarantee"), guarantee_rows()),
+        ("guarantees.md", ("safety invariant", *columns), invariant_rows(SAFETY_INVARIANTS)),
+        ("liveness.md", ("liveness invariant", *columns), invariant_rows(SERVICE_INVARIANTS)),
+    )
+    pages = {CHAPTER / name: (CHAPTER / name).read_text("utf-8") for name, _, _ in tables}
+    for name, heading, rows in tables:
+        pages[CHAPTER / name] = with_table(pages[CHAPTER / name], heading, rows)
+    return pages
 
 
 def derived_files() -> dict[Path, str]:

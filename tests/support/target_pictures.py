@@ -15,7 +15,7 @@ LANES = {"p": "client", "f": "frontend", "c": "coordinator", "v": "vnode", "b": 
 POLLS = {"ListTopics", "ListCopies"}
 LEGEND = (
     "t/r0/s0 is segment 0 of range 0 of the topic t, and p1.1 is request 1 of the client p1. "
-    "A dashed arrow is an answer, and one that ends in a cross is lost."
+    "A dashed arrow is a reply, and a cross marks a lost message."
 )
 WITHOUT_POLLS = f"{LEGEND} ListTopics and ListCopies are left out."
 
@@ -68,7 +68,7 @@ class Film:
 
 def produce():
     film = Film()
-    with film.step("The range has no head, so the vnode proposes one, and opens it at a majority"):
+    with film.step("v1 proposes a new segment, and opens it when two of its three disks reply"):
         film.ask("p1", "f1", batch("a"), hold=kind("Append"))
     slow = kind("Replicate", to=film.stage.brokers()[2])
     with film.step("The primary and one follower are a majority"):
@@ -89,12 +89,12 @@ def failover():
         stage.deliver(lose=kind("Replicate", to=behind))
     stage.do(Stop(primary))
     stage.tick("c1")
-    with film.step(f"{primary} dies. c1 has a view, suspects {primary}, and fences the head"):
+    with film.step(f"{primary} dies. c1 suspects it, and fences the active segment"):
         stage.tick("c1", hold=either(kind("SendTail"), kind("ListTopics"), kind("ListCopies")))
-    with film.step("The ends differ, so the longer copy fills the shorter one"):
+    with film.step("The ends differ, so the longer copy sends its tail to the shorter one"):
         stage.release(kind("SendTail"))
     assert stage.segment().seal.end == 1
-    return film.svg("A failover with a write-back", WITHOUT_POLLS)
+    return film.svg("A failover", WITHOUT_POLLS)
 
 
 def healing():
@@ -103,13 +103,13 @@ def healing():
     stage.produce("a")
     stage.roll()
     stage.do(LoseDisk("b3"))
-    with film.step("b3 is back with a blank disk, b3#1. The segment still lists the old one"):
+    with film.step("b3 is back with an empty disk, b3#1. The replica set still has the old disk"):
         stage.tick("c1")
-    with film.step("At its next tick, c1 asks one whole copy to fill the new disk"):
+    with film.step("At its next tick, c1 has a complete copy sent to the new disk"):
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
-    with film.step("The next inventory shows a whole copy, and v1 learns of the new disk"):
+    with film.step("The next inventory shows a complete copy, and v1 learns of the new disk"):
         stage.release()
-    with film.step("Only now does c1 ask the vnode to list the new disk"):
+    with film.step("Now c1 asks v1 to put the new disk into the replica set"):
         stage.tick("c1", hold=either(kind("ListTopics"), kind("ListCopies")))
     assert stage.segment().moves == 1
     return film.svg("Healing after a lost disk", WITHOUT_POLLS)
@@ -117,7 +117,7 @@ def healing():
 
 def vnode_split():
     film = Film()
-    with film.step("v1 gives up the topic t in one step, and sends the request on to v2"):
+    with film.step("v1 gives up the topic t in one step, and redirects f1 to v2"):
         film.ask("p1", "f1", AddVnode("v2"))
     with film.step("f2 has the old ring"):
         film.ask("p2", "f2", Describe("t"))

@@ -106,7 +106,7 @@ def test_each_message_is_named_in_a_clause():
 
     unnamed = {kind.__name__ for kind in get_args(messages.Message)} - set(names(rules))
 
-    assert unnamed == {"Response"}  # the frontend's section begins with it
+    assert unnamed == {"Response"}  # the frontend's page begins with it
 
 
 def test_the_printed_hash_is_the_portable_hash():
