@@ -15,7 +15,7 @@ from typing import Any
 from malachi_model.checker.library.redirection import codes_in, named_by
 from malachi_model.checker.model.calls.rules import Function
 from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.revisions import ADDED_CLASSES
+from malachi_model.checker.model.network.revisions import FIRST, classes_added_since
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.jobs import Job
@@ -54,7 +54,9 @@ class OwnFunction:
         reached = list(_functions_below(function))
         names = {name for each in reached if _is_users(each) for name in _names_in(each)}
         is_users = any(map(_is_users, reached))
-        self.is_older = is_users and names.isdisjoint(kind.__name__ for kind in ADDED_CLASSES)
+        self.is_older = is_users and names.isdisjoint(
+            kind.__name__ for kind in classes_added_since(FIRST)
+        )
         self.is_wrapper = original in reached
         self.passed_on: set[str] = set()
         """The kinds of calls that the reference has answered."""
@@ -116,7 +118,7 @@ def _new_kind_in(values: tuple[object, ...]) -> type | None:
         content = value.message if isinstance(value, Delivery) else value
         if isinstance(content, m.Request | m.Forward | Job):
             content = content.operation
-        if type(content) in ADDED_CLASSES:
+        if type(content) in classes_added_since(FIRST):
             return type(content)
         if isinstance(content, m.ListCopies | m.Inventory) and content.request is not None:
             return type(content)  # of a check of health

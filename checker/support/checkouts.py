@@ -11,6 +11,8 @@ MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
 CHECKED = ("spec", "reference", "checker/model")
 """The source folders on which a verdict about the protocol depends."""
+FROZEN = "checker/versions/released"
+"""The folder with the archive of each earlier revision of the target protocol."""
 DATA = (".py", ".toml", ".md", ".txt")
 """The suffixes of their code, scopes, chapters and recorded numbers."""
 INSTALLED = Path(__file__).resolve().parents[2]
@@ -67,5 +69,5 @@ def _model_files(root: Path, suffixes: tuple[str, ...]) -> Iterator[Path]:
 def path_in_model(file: str) -> str | None:
     """Return a file's path relative to the installed sources, or None if it is not in the model."""
     path = Path(file).resolve()
-    is_modelled = any(path.is_relative_to(INSTALLED / each) for each in MODELLED)
+    is_modelled = any(path.is_relative_to(INSTALLED / each) for each in (*MODELLED, FROZEN))
     return path.relative_to(INSTALLED).as_posix() if is_modelled else None

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import resolve_name
+from pathlib import Path
 from types import ModuleType
 from typing import Any, TypeVar
 
@@ -46,7 +47,7 @@ class RuleCopy:
         self.trees = dict(trees)
         """Those that are not compiled yet. Compiling changes a tree."""
         self._methods = methods
-        self._files = {module_of(file): file for file in trees}
+        self._files = {self._name_of(file): file for file in trees}
         self._modules: dict[str, ModuleType] = {}
         self._own_classes: dict[type, type] = {}
         self._builtins = {
@@ -78,12 +79,20 @@ class RuleCopy:
         """Return a shared class as this version declares it, once its module is loaded."""
         return self._own_classes.get(shared, shared)
 
+    def _name_of(self, file: str) -> str:
+        """Return the name of the module in a file."""
+        return module_of(file)
+
+    def _path_of(self, file: str) -> Path:
+        """Return the path that tracebacks give for a file."""
+        return INSTALLED / "reference" / file
+
     def _module(self, name: str) -> ModuleType:
         if name not in self._modules:
             module = ModuleType(name)
             if (file := self._files.get(name)) is not None:
                 tree = _Sharing(self._methods).visit(self.trees.pop(file))
-                path = INSTALLED / "reference" / file
+                path = self._path_of(file)
                 code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
                 vars(module)["__builtins__"] = self._builtins
                 exec(code, vars(module))  # noqa: S102 - the project's own rules

@@ -1,17 +1,16 @@
 """Rules and roles that were written in Python for revision 1 of the target."""
 
 import ast
-import tarfile
 from importlib import import_module
 
 import pytest
 
 from malachi_model import Cluster, FunctionError, RequestError, Roles, check
 from malachi_model.checker.library.older_functions import NEW_DUTIES
+from malachi_model.checker.model.network.revisions import frozen
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import store
 from malachi_model.spec.vocabulary import Cursor
-from tests.support.releases import DATA
 
 ROLES = ("store", "vnode", "frontend", "coordinator")
 OLD_KINDS = (m.Append, m.Replicate, m.Holds, m.Read, m.CheckDisk, m.ListCopies)
@@ -24,8 +23,7 @@ def today(module):
 def copied(rule, *, with_all_below=False):
     """Return a released function as its user has it: beside its private helpers."""
     module, name = rule.split(".")
-    with tarfile.open(DATA / "0434f99f" / "roles.tgz") as archive:
-        tree = ast.parse(archive.extractfile(f"{module}.py").read())
+    tree = ast.parse(frozen(1).texts[f"reference/target/{module}.py"])
     imported = [each for each in tree.body if isinstance(each, ast.ClassDef)]
     if not with_all_below:
         functions = [each for each in tree.body if isinstance(each, ast.FunctionDef)]

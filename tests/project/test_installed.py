@@ -12,6 +12,7 @@ from malachi_model.checker.commands.main import cli
 from malachi_model.checker.support.exits import Exit
 from tests.commands.test_every_command import KNOWN, LAW, PLACES, RUNS, SCENARIO, SMALL, names_in
 from tests.support.installs import PLAIN, ROOT, environment, run_there, variables
+from tests.support.releases import DATA, unpack
 
 pytestmark = pytest.mark.slow
 
@@ -140,6 +141,14 @@ def test_the_extra_pytest_makes_a_test_of_a_scenario(there, tmp_path):
     done = there("pytest", "pytest", "-k", SCENARIO, "malachi-conform.toml")
 
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done
+
+
+def test_the_wheel_has_the_frozen_revisions(there, tmp_path):
+    unpack(DATA / "0434f99f" / "files.tgz", tmp_path)
+
+    done = there(PLAIN, "malachi-model", "run", "one-record.toml", "target-defects/T05.toml")
+
+    assert done.returncode == Exit.OK, done
 
 
 def test_the_version_is_that_of_the_wheel(there):

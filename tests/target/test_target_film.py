@@ -8,11 +8,10 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, defects_in
 from malachi_model.checker.model.network.actions import Fire
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.revision1.defects import FIRST_DEFECTS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import target_lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError
@@ -54,10 +53,10 @@ def test_a_released_link_opens_at_the_same_step(old):
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=10)
-@pytest.mark.parametrize("name", sorted(FIRST_DEFECTS - {"T35", "T48"}))
+@pytest.mark.parametrize("name", sorted(defects_in(1).keys() - {"T35", "T48"}))
 def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
-    """T35 was not released, and the released run of T48 breaks no promise."""
-    steps = len(old_run(name).steps)
+    """T35 has no stored run, and the released run of T48 breaks no promise."""
+    steps = len(old_run(name, 1).steps)
 
     assert ask(f"open={name}&steps={','.join(['next'] * steps)}").breaking == [steps]
 
@@ -294,3 +293,12 @@ def test_a_counterexample_plays_into_its_breach(name):
 
     assert before.sides[0].violations == []
     assert ask(before.link, go_on=True).sides[0].violations == end.sides[0].violations != []
+
+
+def test_a_step_of_revision_1_is_explained_by_its_frozen_code():
+    steps = len(old_run("T05", 1).steps)
+
+    reasons = ask(f"open=T05&steps={','.join(['next'] * steps)}").film.reasons
+
+    assert reasons
+    assert all("revision1.zip/" in reason.place and reason.code for reason in reasons)

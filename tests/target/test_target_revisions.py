@@ -1,6 +1,8 @@
 """Revision 1 of the target protocol is played as its release played it."""
 
 import json
+import re
+import sys
 import tarfile
 from dataclasses import fields
 from hashlib import sha256
@@ -8,8 +10,13 @@ from hashlib import sha256
 import pytest
 from jsonschema import Draft202012Validator
 
+from bench.checkouts import Checkout
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.catalogue import (
+    TARGET_DEFECTS,
+    defect_roles_in,
+    target_defect_named,
+)
 from malachi_model.checker.model.network.codecs import (
     BRIEF_OF,
     WIRE_OF,
@@ -18,17 +25,21 @@ from malachi_model.checker.model.network.codecs import (
     alternatives,
     target_schema,
 )
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.revisions import has_field
+from malachi_model.checker.model.network.nodes import Layout, roles_in
+from malachi_model.checker.model.network.revisions import REVISIONS, classes_added_since, has_field
 from malachi_model.checker.model.network.transport import Network
-from malachi_model.checker.model.revision1.defects import FIRST_DEFECTS, defect_roles_in
-from malachi_model.checker.model.revision1.roles import roles_in
+from malachi_model.checker.support.checkouts import FROZEN, INSTALLED, path_in_model
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import DataFileError
+from malachi_model.checker.versions.frozen_rules import FrozenRules
 from malachi_model.reference.target.messages import Message
 from malachi_model.reference.target.values import Settings
-from tests.support.releases import DATA, released
+from tests.support.releases import DATA, hash_of_sent, released, unpack
 
-RELEASE = "0434f99f"
+RELEASE_OF = {1: "0434f99f", 2: "b518dc47"}
+RELEASE = RELEASE_OF[1]
+HASH_OF_ARCHIVE = {"revision1.zip": "c50e5b17b283a1fb"}
+each_frozen_revision = pytest.mark.parametrize("revision", REVISIONS[:-1])
 
 
 def released_file(name):
@@ -37,39 +48,96 @@ def released_file(name):
         return archive.extractfile(member).read().decode()
 
 
-def hash_of_what_is_sent(recorded, seen):
+def hash_of_what_is_sent(recorded, revision, seen):
     """Play the steps of a run. Note in `seen` one message of each kind that it sends."""
-    defect, codec = recorded["defect"], WIRE_OF[1].of(Message)
-    roles = defect_roles_in(1, target_defect_named(defect)) if defect else roles_in(1)
-    network = Network(BRIEF_OF[1].of(Layout).decode(recorded["layout"], "layout"), roles)
-    digest = sha256()
+    defect, codecs = recorded["defect"], BRIEF_OF[revision]
+    roles = defect_roles_in(revision, target_defect_named(defect)) if defect else roles_in(revision)
+    network = Network(codecs.of(Layout).decode(recorded["layout"], "layout"), roles)
+    steps = []
     for written in recorded["steps"]:
-        action = BRIEF_OF[1].of(Step).decode(written, "step")
+        action = codecs.of(Step).decode(written, "step")
         if not network.is_possible(action):
             return None
-        sent = network.do(action).sent
-        digest.update(json.dumps([[it.id.to, codec.encode(it.message)] for it in sent]).encode())
-        for _, message in sent:
+        steps.append(network.do(action).sent)
+        for _, message in steps[-1]:
             seen[type(message)] = message
-            # The codec would hide a value in a field of revision 2.
+            # The codec would hide a value in a field of a later revision.
             for field in fields(message):
-                is_old = has_field(1, type(message), field.name)
+                is_old = has_field(revision, type(message), field.name)
                 assert is_old or getattr(message, field.name) == field.default
-    return digest.hexdigest()
+    return hash_of_sent(steps, WIRE_OF[revision].of(Message))
 
 
 @pytest.mark.slow
-def test_the_roles_and_defects_of_revision_1_send_what_the_release_sent():
+@each_frozen_revision
+def test_the_frozen_roles_and_defects_send_what_the_release_sent(revision):
     """The release played these runs, random ones and that of each defect, and wrote the hashes."""
-    runs, seen = released(RELEASE, "target-runs"), {}
+    runs, seen = released(RELEASE_OF[revision], "target-runs"), {}
 
-    other = [name for name, it in runs.items() if hash_of_what_is_sent(it, seen) != it["sent"]]
+    other = [
+        name for name, it in runs.items() if hash_of_what_is_sent(it, revision, seen) != it["sent"]
+    ]
 
-    assert other == [], "keep the old form of what you changed in checker/model/revision1"
-    assert set(seen) == set(alternatives(Message, 1))
+    assert other == [], "a shared class or the network has changed: it may only gain new things"
+    assert set(seen) == set(alternatives(Message, revision))
     latest = Draft202012Validator(target_schema())
     for message in seen.values():
-        latest.validate(WIRE_OF[1].of(Message).encode(message))
+        latest.validate(WIRE_OF[revision].of(Message).encode(message))
+
+
+def test_no_archive_is_ever_edited():
+    archives = (INSTALLED / FROZEN).glob("*.zip")
+
+    assert {it.name: sha256(it.read_bytes()).hexdigest()[:16] for it in archives} == HASH_OF_ARCHIVE
+
+
+@each_frozen_revision
+def test_a_frozen_revision_calls_no_function_or_method_of_todays_rules(revision):
+    called = set()
+    roles = defect_roles_in(revision, target_defect_named("T05"))
+    recorded = released(RELEASE_OF[revision], "target-runs")["seed 1"]
+    network = Network(BRIEF_OF[revision].of(Layout).decode(recorded["layout"], "layout"), roles)
+    actions = [BRIEF_OF[revision].of(Step).decode(each, "step") for each in recorded["steps"]]
+
+    def note_call(frame, event, _):
+        # A shared class still makes and compares its own values.
+        if event == "call" and not frame.f_code.co_name.startswith("__"):
+            called.add(path_in_model(frame.f_code.co_filename) or "")
+
+    for action in filter(network.is_possible, actions[:200]):
+        sys.setprofile(note_call)
+        try:
+            network.do(action)
+        finally:
+            sys.setprofile(None)
+
+    assert f"{FROZEN}/revision{revision}.zip/reference/target/values.py" in called
+    assert [path for path in called if path.startswith("reference/")] == []
+    assert f"{FROZEN}/revision{revision}.zip/checker/model/defects/target/store.py" in called
+
+
+@pytest.mark.slow
+def test_released_cases_play_after_todays_helpers_are_renamed_and_its_roles_are_changed(tmp_path):
+    copy = Checkout(tmp_path)
+    unpack(DATA / RELEASE / "files.tgz", tmp_path)
+    for file in (copy.root / "reference/target").glob("*.py"):
+        text = file.read_text("utf-8")
+        for helper in re.findall(r"(?m)^def (_\w+)", text):
+            text = re.sub(rf"\b{helper}\b", f"{helper}_renamed", text)
+        file.write_text(text, "utf-8")
+    with (copy.root / "reference/target/store.py").open("a", encoding="utf-8") as store:
+        store.write("Store.DURABLE = ('disk',)\nSegment.majority = 1\nstep = blank = None\n")
+
+    done = copy.run("run", str(tmp_path / "one-record.toml"), str(tmp_path / "target-defects"))
+
+    assert done.returncode == Exit.OK, done.stdout + done.stderr
+
+
+def test_a_damaged_archive_gets_one_line(tmp_path):
+    (tmp_path / "revision1.zip").write_bytes(b"PK")
+
+    with pytest.raises(DataFileError, match=r"revision1.zip cannot be read .* install"):
+        FrozenRules(tmp_path / "revision1.zip")
 
 
 def shape(schema):
@@ -134,4 +202,16 @@ def test_a_saved_case_names_the_latest_revision(tmp_path):
 
 
 def test_revision_1_has_its_defects_and_no_later_ones():
-    assert {it.name for it in TARGET_DEFECTS if defect_roles_in(1, it)} == FIRST_DEFECTS
+    numbers = (*range(1, 20), *range(21, 36), *range(41, 56), *range(61, 71))
+
+    offered = {it.name for it in TARGET_DEFECTS if defect_roles_in(1, it)}
+
+    assert offered == {f"T{number:02}" for number in numbers}
+
+
+def test_what_revision_1_lacks_follows_from_its_text():
+    added = {kind.__name__ for kind in classes_added_since(1)}
+
+    assert {"Probe", "AddBroker", "Health", "NoSuchBroker"} <= added
+    assert not {"Append", "Produce", "Membership"} & added
+    assert (has_field(1, Settings, "timeout"), has_field(1, Settings, "grace")) == (True, False)

@@ -40,10 +40,13 @@ from malachi_model.checker.model.cases.case_files import (
 )
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.catalogue import (
+    TARGET_DEFECTS,
+    defect_roles_in,
+    target_defect_named,
+)
 from malachi_model.checker.model.network.actions import Elapse
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
-from malachi_model.checker.model.revision1.defects import defect_roles_in
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below

@@ -22,9 +22,8 @@ from malachi_model.checker.model.calls.terms import (
     to_json_line,
 )
 from malachi_model.checker.model.network.codecs import field_types
-from malachi_model.checker.model.network.nodes import Node, Roles
-from malachi_model.checker.model.network.revisions import LATEST
-from malachi_model.checker.model.revision1.roles import roles_in
+from malachi_model.checker.model.network.nodes import Node, Roles, roles_in
+from malachi_model.checker.model.network.revisions import LATEST, class_in
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Damage, Delivery
@@ -69,7 +68,7 @@ class RoleServer:
             return answer_line(name, (), msg_id)
         roles = self._own_roles or roles_in(self._spoken)
         self._node, sends = roles.step(before, event)
-        if any(getattr(self._node, it) is not getattr(before, it) for it in before.DURABLE):
+        if any(getattr(self._node, it) is not getattr(before, it) for it in self._codecs):
             self._save()
         return answer_line(name, sends, msg_id, self._spoken)
 
@@ -77,9 +76,9 @@ class RoleServer:
         if init.role != self.role:
             raise MalformedError(f"this is a {self.role}, and Init asks for a {init.role}")
         node = _first_state(name, init)
-        if not self._codecs:
-            types = field_types(type(node))
-            self._codecs = {field: CODECS.of(types[field]) for field in node.DURABLE}
+        types = field_types(type(node))
+        durable_fields = class_in(self._spoken, type(node)).DURABLE
+        self._codecs = {field: CODECS.of(types[field]) for field in durable_fields}
         self._file = Path(init.folder) / STATE_FILE
         if self._file.exists():
             saved = json.loads(self._file.read_bytes())

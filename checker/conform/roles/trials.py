@@ -27,7 +27,7 @@ from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Action, Ask, DamageCopy, Elapse
 from malachi_model.checker.model.network.codecs import WIRE_OF, Step
 from malachi_model.checker.model.network.mixes import Dice
-from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.nodes import Layout, roles_in
 from malachi_model.checker.model.network.player import BreachError, Player
 from malachi_model.checker.model.network.random_runs import (
     Line,
@@ -42,7 +42,6 @@ from malachi_model.checker.model.network.service_invariants import SERVICE_INVAR
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.transport import Played
-from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.report.target_runs import run_lines
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.values import Address, Settings

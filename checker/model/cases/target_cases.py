@@ -10,23 +10,30 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term, fields
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.catalogue import (
+    TARGET_DEFECTS,
+    defect_roles_in,
+    target_defect_named,
+)
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import BRIEF_OF, Step, message_id_text
 from malachi_model.checker.model.network.copy_invariants import excess_losses
 from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
-from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.nodes import Layout, Roles, roles_in
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.revisions import ADDED_CLASSES, FIRST, too_new, why_unknown
+from malachi_model.checker.model.network.revisions import (
+    FIRST,
+    classes_added_since,
+    too_new,
+    why_unknown,
+)
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import request_name, segment_name
 from malachi_model.checker.model.network.workload import KINDS
-from malachi_model.checker.model.revision1.defects import defect_roles_in
-from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import controlplane
 from malachi_model.reference.target.messages import AddBroker, Parts, Produce, Result
@@ -194,10 +201,10 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return f"no store is called {disk.broker!r}: list its disk in target.newcomers"
         case _ if network.is_possible(step):
             return None
-        case actions.Deliver() | actions.Drop() if network.layout.revision == FIRST and any(
-            step.id.kind == kind.__name__ for kind in ADDED_CLASSES
+        case actions.Deliver() | actions.Drop() if any(
+            step.id.kind == kind.__name__ for kind in classes_added_since(network.layout.revision)
         ):
-            return too_new(step.id.kind, FIRST)
+            return too_new(step.id.kind, network.layout.revision)
         case actions.Deliver(is_old=True):
             return f"{message_id_text(step.id)} has not been sent"
         case actions.Restart(dead) | actions.LoseDisk(dead) if dead in network.dead:

@@ -22,6 +22,7 @@ from zipfile import ZipFile, ZipInfo
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.search import cache
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.checkouts import FROZEN, INSTALLED
 from malachi_model.checker.tools.explorer import subjects
 
 VERSION = "314.0.8"
@@ -101,7 +102,7 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
 
     Of the conformance scenarios, it has only those that show a bug.
     """
-    content: dict[str, str] = {}
+    content: dict[str, str | bytes] = {}
     scenarios = {name for bug in BUGS.values() for name in bug.scenarios}
     for package in ("spec", "reference", "checker"):
         root = Path(str(files(f"malachi_model.{package}")))
@@ -110,6 +111,8 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
             is_needed = "suites" not in below.parts or path.stem in scenarios
             if path.suffix in {".py", ".md", ".toml", ".json"} and is_needed:
                 content[f"malachi_model/{package}/{below.as_posix()}"] = path.read_text("utf-8")
+    for archive_file in (INSTALLED / FROZEN).glob("*.zip"):
+        content[f"malachi_model/{FROZEN}/{archive_file.name}"] = archive_file.read_bytes()
     for name, trace in traces.items():
         found = subjects.evidence_named(name)
         assert found is not None, f"{name} was searched"

@@ -22,8 +22,7 @@ from malachi_model.reference.target.messages import Send
 from malachi_model.spec.clauses import TARGET, Clause, clauses
 
 CITING = re.compile(r"\[(TGT-[^]]+)\] (.*)")
-ROLES = ("reference/target/", "checker/model/revision1/")
-DEFECTS = ("checker/model/defects/", "checker/model/revision1/mistakes.py")
+ROLES, DEFECTS = "reference/target/", "checker/model/defects/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,7 @@ class Source:
     @property
     def is_defect(self) -> bool:
         """Whether it belongs to a defect, and not to a role."""
-        return self.path.startswith(DEFECTS)
+        return DEFECTS in self.path
 
 
 @dataclass(slots=True)
@@ -176,7 +175,8 @@ def _watched(step: Callable[[], Played]) -> tuple[Played, list[Visit]]:
 def _sources_in(file: str) -> dict[tuple[str, int], Source]:
     """Return the functions in a file of the roles or defects, by their name and first line."""
     path = path_in_model(file)
-    if path is None or not path.startswith(ROLES + DEFECTS):
+    # The file of an earlier revision has the path of its archive in front.
+    if path is None or not (ROLES in path or DEFECTS in path):
         return {}
     text = "".join(linecache.getlines(file))
     lines = dict(enumerate(text.split("\n"), 1))

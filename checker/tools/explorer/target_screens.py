@@ -3,14 +3,13 @@
 from bisect import bisect_left
 from dataclasses import replace
 
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, defects_in
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Deliver
 from malachi_model.checker.model.network.codecs import message_id_text
 from malachi_model.checker.model.network.revisions import FIRST, LATEST, why_unknown
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import Breach
-from malachi_model.checker.model.revision1.defects import defect_roles_in
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
 from malachi_model.checker.support.wording import counted
@@ -41,7 +40,7 @@ from malachi_model.checker.tools.explorer.target_walk import (
 from malachi_model.spec.premises import in_words
 
 OLD_REVISION = (
-    f"This run is of revision {FIRST} of the protocol, and is played with its roles."
+    "This run is of revision {} of the protocol, and is played with its roles."
     f" The clauses are quoted from revision {LATEST}."
 )
 MOST_HIDDEN = 300
@@ -176,7 +175,7 @@ def _link_of(given: Link, whole: TargetWalk, frame: int) -> Link:
 def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Screen:
     at, warning = bisect_left(whole.frames, film.frame), version_warning(link)
     revision = whole.subject.layout.revision
-    defects = [each for each in TARGET_DEFECTS if defect_roles_in(revision, each) is not None]
+    defects = [each for each in TARGET_DEFECTS if each.name in defects_in(revision)]
     rules = [MenuEntry("Rules", SPECIFIED, "As specified")]
     rules += [MenuEntry("Defects", it.name, f"{it.name}: {it.change}") for it in defects]
     return Screen(
@@ -184,7 +183,7 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Scree
         title=whole.subject.title,
         about=whole.subject.about,
         scope=TARGET,
-        notices=[warning] * bool(warning) + [OLD_REVISION] * (revision == FIRST),
+        notices=[warning] * bool(warning) + [OLD_REVISION.format(revision)] * (revision != LATEST),
         at=at,
         labels=whole.labels,
         breaking=[len(whole.steps)] * bool(whole.player.breaches),

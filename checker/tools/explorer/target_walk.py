@@ -14,10 +14,14 @@ from malachi_model.checker.model.cases import target_cases
 from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.defects.target.catalogue import (
+    TARGET_DEFECTS,
+    defect_roles_in,
+    target_defect_named,
+)
 from malachi_model.checker.model.network import actions, wording
 from malachi_model.checker.model.network.codecs import Step
-from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.nodes import Layout, Roles, roles_in
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
@@ -26,8 +30,6 @@ from malachi_model.checker.model.network.scope_runs import run_of
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.truth import request_name
-from malachi_model.checker.model.revision1.defects import defect_roles_in
-from malachi_model.checker.model.revision1.roles import roles_in
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown
@@ -89,8 +91,8 @@ def open_target(name: str, packed_case: str, revision: int = LATEST) -> TargetSu
         case = parse(unpack(packed_case))
         assert isinstance(case, TargetCase)
         return _subject_of(case)
-    if revision == FIRST:
-        return _subject_of(old_run(name))
+    if revision != LATEST:
+        return _subject_of(old_run(name, revision))
     if name.lower() == TARGET:
         layout = small_layout(brokers=4, newcomers=1, grace=GRACE)
         return TargetSubject("The target protocol", wording.layout_text(layout), layout)

@@ -1,0 +1,100 @@
+"""Runs the rules of an earlier release from their source text, beside today's.
+
+People keep cases, links and programs that were written for a released revision of the target
+protocol, so that revision has to behave the same for ever. Its text is therefore kept in a zip
+archive, which no search and replace can touch. The archive has the paths of the repository, such as
+`reference/target/store.py`.
+
+A frozen module runs only frozen functions and methods. It shares just the public classes with
+today's code, so that today's network and invariants can read its states and messages. For example,
+a frozen store gets today's `Append`, and it never looks at a field that was added since.
+"""
+
+import ast
+import linecache
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+from zipfile import BadZipFile, ZipFile
+
+from malachi_model.checker.support.wording import DataFileError
+from malachi_model.checker.versions.rule_copies import PACKAGE, RuleCopy
+
+CHECKER = "malachi_model.checker"
+
+
+class _Unused(type):
+    """Stands for a part of the released checker that the archive lacks, and for all its attributes.
+
+    A seeded defect names the run that shows it and the invariant that it breaks. Neither is needed
+    to take a step. This is a class of classes, so that annotations can contain it.
+    """
+
+    def __getattr__(cls, name: str) -> "_Unused":
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return _Unused(name, (), {})
+
+
+class FrozenRules(RuleCopy):
+    """The modules in one archive. Raises DataFileError if it cannot be read."""
+
+    def __init__(self, archive: Path) -> None:
+        self._archive = archive
+        try:
+            with ZipFile(archive) as opened:
+                self.texts = {name: opened.read(name).decode() for name in opened.namelist()}
+        except (OSError, BadZipFile, EOFError, RuntimeError, ValueError, zlib.error) as error:
+            raise DataFileError(
+                f"{archive} cannot be read ({error}): install malachi-model again"
+            ) from None
+        trees = {file: ast.parse(text) for file, text in self.texts.items() if file.endswith(".py")}
+        for file in trees:
+            # Tracebacks and the explorer quote these lines. An entry without a time never expires.
+            path, text = str(self._path_of(file)), self.texts[file]
+            linecache.cache[path] = (len(text), None, text.splitlines(keepends=True), path)
+        super().__init__(trees, set(_method_names(trees)), set())
+
+    def module(self, name: str) -> Any:  # noqa: ANN401 - its names are those of the release
+        """Return the frozen module of this full name. It is empty if the release had none."""
+        return self._module(name)
+
+    def import_from(
+        self,
+        name: str,
+        importer: Mapping[str, Any],
+        _locals: object = None,
+        names: Sequence[str] | None = None,
+        level: int = 0,
+    ) -> ModuleType:
+        """Do an `import` of a frozen module. It gets nothing from today's checker."""
+        if not name.startswith(CHECKER):
+            return super().import_from(name, importer, _locals, names, level)
+        module = self._module(name)
+        for each in names or ():
+            if f"{name}.{each}" in self._files:
+                setattr(module, each, self._module(f"{name}.{each}"))
+            elif name not in self._files:
+                setattr(module, each, _Unused(each, (), {}))
+        return module
+
+    def _name_of(self, file: str) -> str:
+        return f"malachi_model.{file.removesuffix('.py').replace('/', '.')}"
+
+    def _path_of(self, file: str) -> Path:
+        return self._archive / file
+
+    def _share(self, own: type) -> type:
+        # Only the public classes of `reference` have to stay compatible with their released form.
+        if own.__name__.startswith("_") or not own.__module__.startswith(PACKAGE):
+            return own
+        return super()._share(own)
+
+
+def _method_names(trees: Mapping[str, ast.Module]) -> Iterator[str]:
+    """Yield the names of the methods and properties that the modules define."""
+    for tree in trees.values():
+        for kind in (each for each in tree.body if isinstance(each, ast.ClassDef)):
+            yield from (each.name for each in kind.body if isinstance(each, ast.FunctionDef))
