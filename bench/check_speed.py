@@ -14,7 +14,8 @@ from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
 from bench.checkouts import ROOT, Checkout
-from bench.design_changes import outcome_of, patched
+from bench.design_changes import outcome_of
+from bench.pinned_patches import patched
 from malachi_model.checker.support.checkouts import has_sources
 
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"

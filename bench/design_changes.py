@@ -2,47 +2,24 @@
 
     python -m bench.design_changes [PATCH_OR_FOLDER...] [--first-seeds N...] [--protocol NAME]
 
-Each patch is applied to `reference/` of a copy of the source, and the rest of it is left out. A row
-has the outcome, the exit code and the CPU time of `check -x --no-proof`. The copy has one cache, so
-only the first check that gets to an unaffected protocol pays for it.
+Each patch is applied to `reference/` of a copy of the source, as `pinned_patches.py` describes. A
+row has the outcome, the exit code and the CPU time of `check -x --no-proof`. The copy has one
+cache, so only the first check that gets to an unaffected protocol pays for it.
 """
 
 import argparse
 import json
-import shutil
 import subprocess
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
 from bench.checkouts import ROOT, Checkout
+from bench.pinned_patches import PatchError, patched
 
 PATCHES = ROOT / "tests/data/design_changes"
-
-
-class PatchError(Exception):
-    """A patch does not fit the rules."""
-
-
-@contextmanager
-def patched(copy: Checkout, patch: Path) -> Iterator[None]:
-    """Apply a patch to the rules of a copy for a while. Raises PatchError."""
-    rules, kept = copy.root / "reference", copy.root.parent / "unpatched"
-    rules.rename(kept)
-    try:
-        shutil.copytree(kept, rules, ignore=shutil.ignore_patterns("__pycache__"))
-        command = ["git", "apply", "-C1", "--include=reference/*", str(patch.resolve())]
-        done = subprocess.run(command, cwd=copy.root, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise PatchError(done.stderr.strip().splitlines()[-1])
-        yield
-    finally:
-        shutil.rmtree(rules)
-        kept.rename(rules)
 
 
 def outcome_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:

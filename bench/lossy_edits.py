@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
 from bench.checkouts import ROOT, Checkout
-from bench.design_changes import PatchError, patched
+from bench.pinned_patches import PatchError, patched
 
 PATCHES = ROOT / "tests/data/lossy_edits"
 PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--format", "json")

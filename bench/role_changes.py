@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 
 from bench.blind_defects import failure_of_role
 from bench.checkouts import ROOT, Checkout
-from bench.design_changes import patched
+from bench.pinned_patches import patched
 
 PATCHES = ROOT / "tests/data/role_changes"
 

@@ -11,8 +11,8 @@ import pytest
 
 from bench.checkouts import ROOT, Checkout
 from bench.design_changes import PATCHES as DESIGN_CHANGES
-from bench.design_changes import patched
 from bench.lossy_edits import PATCHES, PROVE, verdict_of
+from bench.pinned_patches import patched
 from malachi_model.checker.support.exits import Exit
 
 pytestmark = [

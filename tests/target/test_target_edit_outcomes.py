@@ -10,7 +10,8 @@ import pytest
 from junitparser import JUnitXml
 
 from bench.checkouts import Checkout
-from bench.design_changes import PATCHES, outcome_of, patched
+from bench.design_changes import PATCHES, outcome_of
+from bench.pinned_patches import patched
 from malachi_model.checker.commands.core import check_run, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
@@ -165,15 +166,6 @@ def test_each_arranged_run_is_played_near_an_edit(record_fences):
     played = {near.next_trial().arranged for _ in range(1_000)} - {None}
 
     assert len(played) == len({each.shown_in for each in TARGET_DEFECTS})
-
-
-def test_each_stored_change_fits_the_rules(copy):
-    patches = sorted(PATCHES.parent.glob("*_changes/*.patch"))
-
-    assert patches
-    for patch in patches:
-        command = ["git", "apply", "-C1", "--check", patch]
-        assert subprocess.run(command, cwd=copy.root, check=False).returncode == 0, patch.name
 
 
 @pytest.mark.long_except("design_changes/correct-new-message")

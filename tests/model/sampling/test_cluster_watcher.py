@@ -6,7 +6,8 @@ from itertools import pairwise
 import pytest
 
 from bench.checkouts import Checkout
-from bench.design_changes import PATCHES, patched
+from bench.design_changes import PATCHES
+from bench.pinned_patches import patched
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.arguments import draw_positions

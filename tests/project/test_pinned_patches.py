@@ -1,0 +1,77 @@
+"""A stored patch is applied to the rules that it was written for, whatever today's rules are."""
+
+import ast
+import subprocess
+from zipfile import ZipFile
+
+import pytest
+
+from bench.checkouts import ROOT, Checkout
+from bench.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
+
+PATCHES = sorted((ROOT / "tests/data").rglob("*.patch"))
+STORE = "reference/target/store.py"
+RECORD = "checker/model/findings/recorded_rules.zip"
+
+
+def test_each_stored_patch_names_a_commit_and_each_stored_commit_is_named():
+    commits = {patch.name: commit_of(patch) for patch in PATCHES}
+
+    assert [name for name, commit in commits.items() if commit is None] == []
+    assert set(commits.values()) == {each.stem for each in BASES.glob("*.zip")}
+
+
+@pytest.mark.slow
+def test_each_stored_patch_fits_the_rules_of_its_commit(tmp_path):
+    for base in BASES.glob("*.zip"):
+        with ZipFile(base) as archive:
+            archive.extractall(tmp_path / base.stem)
+
+    for patch in PATCHES:
+        command = ["git", "apply", "-C1", "--check", patch]
+        done = subprocess.run(command, cwd=tmp_path / commit_of(patch), check=False)
+        assert done.returncode == 0, patch.name
+
+
+@pytest.mark.slow
+def test_the_edit_is_just_the_patch_even_if_todays_role_is_rewritten(tmp_path):
+    copy = Checkout(tmp_path)
+    (copy.root / STORE).write_text("LATER = 1\n", "utf-8")
+    record = (copy.root / RECORD).read_bytes()
+
+    with patched(copy, ROOT / "tests/data/design_changes/correct-new-message.patch"):
+        edited = (copy.root / STORE).read_text("utf-8")
+        with ZipFile(copy.root / RECORD) as archive:
+            recorded = archive.read("target/store.py").decode()
+
+    assert ("Hello" in edited, "Hello" in recorded) == (True, False)
+    assert recorded.replace("LATER = 1\n", "") == rules_at("b518dc47")["target/store.py"]
+    assert "LATER = 1\n" in edited
+    assert (copy.root / STORE).read_text("utf-8") == "LATER = 1\n"
+    assert (copy.root / RECORD).read_bytes() == record
+
+
+def test_old_rules_get_what_was_added_since_and_keep_their_own_code():
+    base = "from a import b\nclass Tail:\n    end: int\ndef f(): return 1\ndef dropped(): ...\n"
+    edited = "from a import b\nclass Tail:\n    end: int\n    mine: int = 0\ndef f(): return 2\n"
+    today = (
+        "from a import b, c\nLIMIT = c\nclass Tail:\n    end: int\n    limit: int = LIMIT\n"
+        "def f(): return 3\ndef dropped(): ...\ndef g(): ...\n"
+    )
+    wanted = (
+        "from a import b\nfrom a import c\nLIMIT = c\n"
+        "class Tail:\n    end: int\n    mine: int = 0\n    limit: int = LIMIT\n"
+        "def f(): return 2\ndef g(): ...\n"
+    )
+
+    rules = with_additions({"m.py": edited}, {"m.py": base}, {"m.py": today, "new.py": "X = 1\n"})
+
+    assert ast.dump(ast.parse(rules["m.py"])) == ast.dump(ast.parse(wanted))
+    assert rules["new.py"] == "X = 1\n"
+
+
+def test_a_commit_whose_rules_are_not_stored_gets_the_command_that_stores_them():
+    with pytest.raises(
+        PatchError, match=r"git archive -o tests/data/patch_bases/abc123.zip abc123"
+    ):
+        rules_at("abc123")
