@@ -341,7 +341,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         "STUCK-BEFORE-EMPTY",
         ("read", "read_consume"),
         stall_before_empty,
-        sentence="A reader in a hole stays there for ever when the next segment is empty",
+        sentence="A consumer in a gap stays there for ever when the next segment is empty",
     ),
     broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, unchanged_call, hole="F49"),
     broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, unchanged_call, hole="F6"),

@@ -165,7 +165,7 @@ class CallMismatch:
         for place in self.places[:PLACES]:
             yield f"  {difference_in_words(place)}"
         if len(self.places) > PLACES:
-            yield f"  and {len(self.places) - PLACES} more places"
+            yield f"  and {len(self.places) - PLACES} more differences"
 
     def _message_lines(self) -> Iterator[str]:
         """Yield a line for the observed message, and for the first allowed ones."""

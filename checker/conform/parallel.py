@@ -50,7 +50,7 @@ MakeBench = Callable[[], Bench]
 It is pickled, so it must not be a closure.
 """
 Placed = tuple[int, ScenarioResult]
-ENDED = "a process that judges ended before it had answered"
+ENDED = "a worker process ended before it returned its results"
 LEAVE_S = 10.0
 """The seconds that a worker may take to stop its adapter."""
 

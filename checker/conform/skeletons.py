@@ -12,7 +12,7 @@ ELIXIR = ("elixir", "--erl", "-noinput", "-pa", "_build/dev/lib/*/ebin", "adapte
 """The command that starts the Elixir adapter in a checkout compiled by its build tool."""
 FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
 """The initial settings for a new adapter that implements only the first few calls."""
-FULL = "# FILL IN, where it is another: the place of the compiled modules, after -pa.\nwalks = 3\n"
+FULL = "# FILL IN, if yours differs: the folder of the compiled modules, after -pa.\nwalks = 3\n"
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
 """`FULL` holds the settings for a frontend that is already complete."""

@@ -522,7 +522,7 @@ def missing_features(welcome: Welcome, scenario: Scenario) -> str:
     if missing:
         return f"it does not have {', '.join(missing)}"
     if scenario.broker_count > max(1, room := welcome.capabilities.brokers):
-        return f"it has room for {room} broker, and {scenario.broker_count} play"
+        return f"it has room for {room} broker, and the scenario needs {scenario.broker_count}"
     return ""
 
 

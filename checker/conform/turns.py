@@ -291,7 +291,7 @@ class CallChecker:
             self._record_mismatch("fail/reply", observed, "answers what is not allowed")
         else:
             self._record_mismatch(
-                "fail/effect", observed, "answers before it asked for what is due"
+                "fail/effect", observed, "replies before it has made a required request"
             )
 
     def _accept_reply(self, observed: object) -> bool:

@@ -92,8 +92,8 @@ class OwnFunction:
         if self.passed_on:
             kinds = ", ".join(sorted(self.passed_on))
             yield (
-                f"your {self.rule} does not handle {kinds}, which it gets since revision 2:"
-                " the reference has answered in its place"
+                f"your {self.rule} does not handle {kinds}, which it gets since revision 2: the"
+                " reference has handled that instead"
             )
         if has_failed and self.is_older and not self.is_wrapper and self.rule in NEW_DUTIES:
             yield (

@@ -49,7 +49,9 @@ NOT_JUDGED = {
 
 The key is the `NAME` in the format name `malachi-NAME`.
 """
-TAKEN = "judge takes cases, recordings, client histories and event logs (other logs with --mapping)"
+TAKEN = (
+    "`judge` takes cases, recordings, client histories and event logs (other logs with --mapping)"
+)
 
 CLUE = re.compile(rb'malachi-|"event"|"resourceLogs"|\\u00[2-7]')
 """Matches each line that may be an event or a header; the others need not be parsed."""
@@ -196,7 +198,7 @@ def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
     head = source.read_head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
-        raise history_files.HistoryError(f"{source.name} is empty: there is nothing to judge")
+        raise history_files.HistoryError(f"{source.name} is empty: there is nothing to check")
     word = ""
     with suppress(inputs.UnreadableError):
         word = format_name(inputs.read_toml(source.path))

@@ -58,7 +58,7 @@ def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PL
                 f" records of age {it.age} and size {it.size}"
             )
         case answers.Closure():
-            return "a segment that is neither due nor failing is closed to producers"
+            return "a segment that is not full, old or failing is closed to producers"
         case answers.Retry():
             return "a batch goes back to the sealed segment that has just refused one"
     return f"a client gets {it}"  # type: ignore[unreachable]  # the answer of a new promise
@@ -74,7 +74,7 @@ def _describe_reading(it: answers.Consumed) -> str:
         parts.append(f"gets {got or 'nothing'}{skips} from {source} and {ENDINGS[stream.ended]}")
     owed = (it.due | it.promised) - it.expired
     if missing := sorted({each.value for each in owed}.difference(_delivered(it))):
-        parts.append(f"lacks the promised {_values(missing)}")
+        parts.append(f"lacks the acknowledged {_values(missing)}")
     return "; it ".join(parts) or "finds no range"
 
 
@@ -85,13 +85,16 @@ def _describe_missing(it: answers.Consumed) -> str:
     streams = [each for each in it.streams if keys.intersection(each.positions)]
     is_caught_up = any(each.ended == "caught up" for each in streams)
     told = ", and is told that nothing is left" * is_caught_up
-    return f"does not get the promised {_stored(missing)}{told if streams else ': no range has it'}"
+    return (
+        "does not get the acknowledged"
+        f" {_stored(missing)}{told if streams else ': no range has it'}"
+    )
 
 
 def _describe_passing(it: answers.Consumed) -> str:
     holds = harm.no_cursor_passes_a_promised_record
     passed = (each for each in it.promised if not holds(replace(it, promised=frozenset({each}))))
-    return f"has moved past the promised {_stored(passed)}, without the record or a skip for it"
+    return f"has moved past the acknowledged {_stored(passed)}, without the record or a skip for it"
 
 
 def _describe_untold_loss(it: answers.Consumed) -> str:

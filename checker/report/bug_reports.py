@@ -27,12 +27,13 @@ from malachi_model.checker.search.report import Trace
 ONE_NODE = "`f1` and `b1` are one node."
 MODEL_DIFFERS = (
     "This is a run of the model, not a trace of Malachi. Malachi's clients produce on streams."
-    " `read_consume` here stands for `fetch_range` or a consume stream, which stop at the horizon."
+    " `read_consume` here stands for `fetch_range` or a consume stream, which stop at the read"
+    " horizon (the offset up to which consumers may read)."
 )
 RECOVERY_DIFFERS = (
     "In `BrokerServer` at {commit:.8}, a recovery probes a segment one tick after the refresh that"
     " shows it, or at once after a restart, and asks only the primary (`probe_ends/1`). Only the"
-    " primary's node asks followers, while it knows no horizon (`probe_horizons/2`)."
+    " primary's node asks followers, while it knows no read horizon (`probe_horizons/2`)."
 ).format(commit=source_of("BrokerServer")[1])
 WHAT_RAN = {
     "run": "a copy of Malachi's `Broker` and `Metadata`, under imitated servers and stores",
@@ -88,7 +89,7 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
         yield "\n".join(f"{number}. {step}" for number, step in enumerate(bug.steps, 1))
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
-    yield "### Place"
+    yield "### Location"
     yield "\n".join(f"- {_source_link(place)}. {fault}" for place, fault in bug.places.items())
 
 
@@ -107,14 +108,14 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
     for number, (label, _) in enumerate(shown.steps, 1):
         yield f"{number}. {label}"
         yield from (f"     {line}" for line in shown.message_lines(number))
-    yield f"This breaks a promise: {run.trace.law.sentence}"
+    yield f"This violates the property: {run.trace.law.sentence}"
 
 
 def model_run_lines(bug: Bug, trace: Trace) -> Iterator[str]:
     """Yield the text of a bug's `model_run`. Its lines are numbered by the script."""
     yield "Its run in the model, which does the same with all repairs:"
     yield from (move.label for move in trace.moves)
-    yield f"This breaks a promise: {trace.law.sentence}"
+    yield f"This violates the property: {trace.law.sentence}"
     yield f"See it again: malachi-model check {quote(bug.model_run)}"
 
 
@@ -122,7 +123,7 @@ def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
     """Return a finding's harmful run as a sequence diagram in SVG."""
     scene = _displayed_run(status, run).scene
     assert scene is not None, "a displayed counterexample has a diagram"
-    return sequence_svg(scene, title, [f"This breaks a promise: {run.trace.law.sentence}"])
+    return sequence_svg(scene, title, [f"This violates the property: {run.trace.law.sentence}"])
 
 
 def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Iterator[str]:
@@ -132,7 +133,7 @@ def _interleaving_paragraphs(bug: Bug, status: Status, run: HarmfulRun) -> Itera
     yield from ("### Interleaving", f"{ONE_NODE} {legend_of(shown.scene)}")
     steps = (stories.escape_cell(label) for label, _ in shown.steps)
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
-    yield f"The last step breaks a promise: {run.trace.law.sentence}"
+    yield f"The last step violates the property: {run.trace.law.sentence}"
     yield from (_code_block(shown.diagram, "mermaid"), MODEL_DIFFERS)
     if "recovery" in shown.diagram:
         yield RECOVERY_DIFFERS
@@ -195,11 +196,14 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
 def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) -> Iterator[str]:
     """Yield the paragraphs that say how to reproduce a bug and so verify its fix."""
     if commands := model_commands(bug):
-        yield "These break a promise in the model, and print the steps that a test has to play:"
+        yield (
+            "These commands show the violation in the model, and print the steps that a test has"
+            " to perform:"
+        )
         yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
         return
     if bug.steps:
-        yield f"This bug has no run, because {bug.no_run}. A test has to play the steps above."
+        yield f"This bug has no run, because {bug.no_run}. A test has to perform the steps above."
         return
     if status is None or run is None or bug.hole is None:
         yield "In a checkout of Malachi, these scenarios fail without the fix:"
@@ -208,15 +212,15 @@ def _verification_text(bug: Bug, status: Status | None, run: HarmfulRun | None) 
         return
     if status.promise:
         yield (
-            "This test asserts the promise to the client. On a stand-in that we wrote for Malachi's"
-            " modules, it fails without option A, and passes with it:"
+            "This test asserts what the client is guaranteed. On a stand-in that we wrote for"
+            " Malachi's modules, it fails without option A, and passes with it:"
         )
         yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
         yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
         write = f"malachi-model findings {status.finding} --exunit test/holes"
         yield _code_block(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
     else:
-        yield "No ExUnit test is generated for this bug. A test has to play the steps above."
+        yield "No ExUnit test is generated for this bug. A test has to perform the steps above."
     if status.switch:
         yield (
             f"The helper imitates {IMITATED[status.switch]}, so it cannot see a fix there. Its"

@@ -116,7 +116,7 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
         )
         yield "today", status.in_words + (again if status.scope else "")
     if (cause := hole_of(finding.name)) is not None:
-        yield "cause", f"{cause.title} (the hole {cause.name}: {', '.join(cause.variants)})"
+        yield "cause", f"{cause.title} (the known bug {cause.name}: {', '.join(cause.variants)})"
     if (name := ASSUMED.get(finding.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
         if (bug := bug_shown_by(finding.name)) is not None:

@@ -87,7 +87,7 @@ def _detail_lines(step: ShownStep, changes: Sequence[str], effect: Effect | None
     if not any(each.place == effect.act for each in earlier):  # it has failed to do anything
         earlier.append(ShownStep(effect.act_words))
     yield from (f"  {it}" for it in ShownStep("", acts=tuple(earlier)).lines())
-    yield f"  ^ {_difference(effect, 'act')}"
+    yield f"  ^ {_difference(effect, 'action')}"
     yield from (f"  {it}" for it in (*replace(step, messages=(), acts=later).lines(), *changes))
 
 
@@ -102,7 +102,9 @@ def broken_lines(scope: Scope, law: LawReport, harm_done: str) -> Iterator[str]:
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
     # The clause of a promise is only one way to keep it.
     is_promise = scope.is_target or law.name in harm.INVARIANTS
-    yield wrap_sentence(f"Promise: {law.sentence}" if is_promise else f"Rule: {sentence}", "  ")
+    yield wrap_sentence(
+        f"Violated property: {law.sentence}" if is_promise else f"Rule: {sentence}", "  "
+    )
     yield wrap_sentence(f"Harm: {harm_done}", "  ")
 
 

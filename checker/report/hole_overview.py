@@ -13,14 +13,15 @@ from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, statu
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 LEGEND = (
-    "run: on Malachi's modules, with imitated servers. read: in its source, by a language model,"
-    " which also chose the order. modelled: in the model alone. The files were read at commits of"
-    " several versions; each place names its own. split-ids was also seen on running nodes of"
-    " v0.7.8, and with caveats expired-range and blank-primary. For short-set, they showed a"
-    " segment with two replicas of three, but no loss. repair: the step of the plan that closes the"
-    " bug, which may need earlier steps."
+    "Evidence: `run` means that we ran it on Malachi's modules with imitated servers, `read` that"
+    " a language model found it in the source, and `modelled` that it shows only in our model. A"
+    " language model also chose the order. We read the files at several commits, and each location"
+    " names its commit. We also saw split-ids on running nodes of v0.7.8, and with caveats"
+    " expired-range and blank-primary. For short-set, those nodes showed a segment with two of its"
+    " three replicas, but no loss. Repair: the step of the plan that fixes the bug, which may need"
+    " earlier steps."
 )
-NO_REPAIR = "No repair closes it."
+NO_REPAIR = "No repair fixes it."
 SUBJECTS: Mapping[str, Bug | Hole] = {
     **BUGS,
     **{it.name: it for it in HOLES if it.name not in BUGS},
@@ -65,7 +66,7 @@ def table_lines() -> Iterator[str]:
     yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
     yield fill(LEGEND, WIDTH)
     worst = next(iter(BUGS))
-    yield f"One bug, with its place: findings {worst}. As a report: findings {worst} --issue"
+    yield f"One bug, in detail: findings {worst}. As a report: findings {worst} --issue"
     yield "What to fix first: findings --plan. Tests: findings --exunit DIR. The rest: --all"
 
 
@@ -108,7 +109,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "It takes": bug.needs,
         **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
         "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
-        **{f"Place {number}": text for number, text in enumerate(places, 1)},
+        **{f"Location {number}": text for number, text in enumerate(places, 1)},
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "On v0.7.8": bug.on_nodes,
         "Scenarios": ", ".join(bug.scenarios),
@@ -157,33 +158,36 @@ def description_lines(
     yield f"{subject.name}: {subject.title}"
     yield from fact_lines(facts)
     for place, (name, text) in enumerate(finding_lines(subject).items() if has_findings else ()):
-        yield hanging_paragraph(f"{'' if place else 'Findings':<16}{name:<5}", text)
+        yield hanging_paragraph(f"{'' if place else 'Counterexamples':<16}{name:<5}", text)
 
 
 def all_descriptions() -> Iterator[str]:
     """Yield the full text on each bug, each other hole, and each finding that is no hole."""
     for bug in BUGS.values():
         yield from ("", *description_lines(bug))
-    yield from ("", "These holes are fixed in Malachi, or have no caller there:")
+    yield from ("", "These design flaws are fixed in Malachi, or no caller triggers them:")
     for hole in (each for each in HOLES if each.name not in BUGS):
         yield from ("", *description_lines(hole))
     yield from ("", "These deviations of an older broker are fixed:")
     yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
-    yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")
+    yield from (
+        "",
+        "These are not design flaws. Each needs an assumption to fail (`assumptions NAME`):",
+    )
     for finding, each in assumed_findings().items():
         today = each.in_malachi and f". In Malachi, {each.in_malachi}"
         yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}{today}")
     yield ""
-    yield "The shortest run of one: findings F6. Where they were looked for: findings --places"
+    yield "To see a counterexample: findings F6. Where we looked for bugs: findings --places"
 
 
 def plan_lines() -> Iterator[str]:
     """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
     yield fill(
-        "The repairs for Malachi, in the order in which to adopt them. Each needs only"
-        " earlier ones. They were checked on the model, and have never run in Malachi. The model"
-        " takes shortcuts, so first read the limits in `malachi-model spec repairs`."
-        f" {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
+        "These are the repairs for Malachi, in the order in which to adopt them. Each repair"
+        " depends only on earlier ones. We checked them on the model, but they have never run in"
+        " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
+        f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
     )
     yield from ("", "First the local fixes, which need nothing else:")
@@ -200,7 +204,7 @@ def plan_lines() -> Iterator[str]:
     yield from (
         "",
         fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
-        f"No step closes these bugs: {left}.",
+        f"No step fixes these bugs: {left}.",
     )
 
 

@@ -100,7 +100,9 @@ class ShownStep:
     @property
     def hole_sentences(self) -> list[str]:
         """A sentence for each hole that opens in this step."""
-        return [f"The hole {each.name} opens here: {each.title}." for each in self.holes]
+        return [
+            f"This step triggers the known bug {each.name}: {each.title}." for each in self.holes
+        ]
 
     def lines(self) -> Iterator[str]:
         """Yield a line for each exchange between servers, then one for each hole that opens.
@@ -249,7 +251,9 @@ def _recovery_messages(front: str, measured: happenings.Measured) -> Iterator[Me
         else:
             yield Message("loses", front, each, f"{asked} (no answer)")
     if end is not None and end != answers.get(replicas[0]):
-        yield _note(front, f"sets its horizon to {end}, as no majority has confirmed more")
+        yield _note(
+            front, f"sets its read horizon to {end}, because no majority has confirmed more"
+        )
 
 
 def _client_message(front: str, fact: ClientFact) -> Message:
@@ -337,7 +341,9 @@ class _MessageLog:
             fronts = [it for state in self._states if isinstance(it := state.get(name), Frontend)]
             counters = {it.offsets.get(each, 0) for it in fronts}
             horizons = {horizon(it, each) for it in fronts if each in it.durable}
-            what, values = ("horizon", horizons) if counters == {end} else ("counter", counters)
+            what, values = (
+                ("read horizon", horizons) if counters == {end} else ("counter", counters)
+            )
             if len(values) == 1 and end not in {None, *values}:
                 kept = f"keeps its {what} of {_brief(each)} at {min(values)}"
                 yield _note(name, f"{kept}, although it just heard that the end is {end}")
@@ -504,7 +510,7 @@ def _counter_text(front: Frontend, range_id: RangeId) -> str:
     """Format a frontend's next offset in a range, with its horizon if that is lower."""
     counter = front.offsets.get(range_id, 0)
     limit = horizon(front, range_id) if range_id in front.durable else counter
-    return f"{_brief(range_id)} at {counter}" + f" (horizon {limit})" * (limit < counter)
+    return f"{_brief(range_id)} at {counter}" + f" (read horizon {limit})" * (limit < counter)
 
 
 def _position_text(event: Event, cursor: object) -> str:
@@ -585,11 +591,11 @@ def _head_changes(event: Event) -> Iterator[str]:
         was, now = event.before.heads.get(each), event.after.heads.get(each)
         head = now and f"{_brief(now.id)} on {_brief(now.replica_set)}"
         if was and not now:
-            yield f"drops its head {_brief(was.id)}"
+            yield f"stops using the segment {_brief(was.id)}"
         elif was and now and (was.id, was.replica_set) != (now.id, now.replica_set):
-            yield f"its head is {head}"
+            yield f"its active segment is {head}"
         elif now and not was and now.id not in registered:
-            yield f"takes its view's active segment {head} as its head"
+            yield f"starts writing to {head}, the active segment in its view"
 
 
 def _frontend_changes(event: Event, plane: View | None) -> Iterator[str]:

@@ -70,7 +70,7 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     if not (harm := _broken_promise(player, ClusterSampler(rules.repairs).new_violations(player))):
         return ""
     if player.is_audited:
-        return f"in an audit after this run, {harm}."
+        return f"in the final check after this run, {harm}."
     number, step = len(player.played), player.played[-1].step
     act = f" ({step.line.replace(' at once', '')})" if step.line else ""
     return f"the run goes on, and in step {number}{act}, {harm}."

@@ -53,7 +53,7 @@ TERMS = {
     r"\bview\b": "A view is a frontend's cached copy of the control plane.",
     r"\bhead\b": "A head is the segment to which a frontend appends.",
     r"\bcounter": "A counter is the offset that a frontend expects a range's next record to get.",
-    r"\bhorizon": "A horizon is the offset below which a frontend lets consumers read.",
+    r"\bhorizon": "The read horizon is the offset below which a frontend lets consumers read.",
     "recovery|seed_range": "In a recovery, a frontend asks brokers where a range ends.",
     "coordinator": "The coordinator does failovers, and runs on a frontend.",
     "other caller": "The other caller is retention, an operator, or a frontend that has no lane.",
@@ -61,8 +61,8 @@ TERMS = {
     " group's position in range 0. `is asked` shows what a frontend answers about both.",
     "things settle": "When `things settle`, time passes, and each frontend sends its fences and"
     " refreshes.",
-    "The hole": "A hole is a flaw of the protocol. Its mark is on the step that triggers it.",
-    "<answers>": "A dashed arrow is an answer.",
+    "the known bug": "The framed step is the one that triggers a known bug of the protocol.",
+    "<answers>": "A dashed arrow is a reply.",
     "<loses>": "An arrow that ends in a cross is a message that is lost or not answered.",
 }
 """The sentences of a legend, each by the pattern of the word or `<kind of arrow>` it explains."""

@@ -28,7 +28,7 @@ from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.wording import FOREVER, step_lines
 
-UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec)."
+UNBROKEN = "No seeded defect or known bug violates it. Only its unit tests do (tests/spec)."
 
 
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
@@ -102,7 +102,7 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
     for place in found.code:
         yield "the code", f"{place.text()}: {place.said}"
     if not found.code:
-        yield "the code", "no single function: several keep the clause together"
+        yield "the code", "no single function: several functions implement the rule together"
     if found.kind == "law":
         yield from found.facts
     for place in found.changed:
@@ -118,7 +118,7 @@ def _location_suffix(found: Explanation) -> str:
 def _clause_fact(found: Explanation) -> Iterator[tuple[str, str]]:
     """Yield the (label, text) pair for the invariant's clause, if it has one."""
     if (clause := found.clause) is not None:
-        yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
+        yield "the rule", f"{clause.id} {clause.title}: {clause.sentence}"
 
 
 def sections_after_run(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
@@ -153,7 +153,7 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from step_lines([phrase for phrase, _ in told.steps], details, loop=told.loop, width=1)
     if told.remark:
         yield told.remark
-    yield f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
     yield f"See it again: {told.again}"
 
 
@@ -216,7 +216,7 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
         yield f"{number}. {escape_cell(phrase)}"
         if rows:
             yield ""
-            yield "    | place | before | after |"
+            yield "    | part | before | after |"
             yield "    | --- | --- | --- |"
         for row in rows:
             yield f"    | {' | '.join(map(escape_cell, row))} |"
@@ -224,7 +224,9 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
     if told.remark:
         yield told.remark
         yield ""
-    yield f"This breaks `{found.law.name}` [{found.law.clause}]: {escape_cell(found.law.sentence)}"
+    yield (
+        f"This violates `{found.law.name}` [{found.law.clause}]: {escape_cell(found.law.sentence)}"
+    )
     yield ""
     yield "```mermaid"
     yield told.diagram.rstrip("\n")
@@ -245,8 +247,10 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
     scene = diagram_of_trace(record.build(), trace, hole_of(record.name))
     changes = step_changes(displayed_trace(scope, trace))
     notes = [f"breaks {law.name} [{law.clause}]"]
-    notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
-    example = f"An example that breaks it: {heading_of(record.name, record.title)}"
+    notes += (
+        [] if trace.loop is None else [f"from step {trace.loop + 1} on, the steps repeat for ever"]
+    )
+    example = f"An example that violates it: {heading_of(record.name, record.title)}"
     caption = example if found.kind == "law" else "The shortest run"
     # `defects` shows a fault in its own scope, where it may break another invariant.
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
@@ -352,13 +356,13 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
             yield Text(FOREVER)
         yield Text(f"{number}. {phrase}", style="bold")
         yield from (Padding(Text(line), (0, 0, 0, 3)) for line in told.message_lines(number))
-        changed = Table("place", "before", "after")
+        changed = Table("part", "before", "after")
         for row in rows:
             changed.add_row(*map(Text, row))
         yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))
     if told.remark:
         yield Text(told.remark)
-    broken = f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    broken = f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
     yield Text(broken, style="bold red")
     yield Text(f"See it again: {told.again}")
 
@@ -454,8 +458,8 @@ def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, T
 def build_story(found: Explanation, trace: Trace) -> Story:
     """Return an explanation with its known counterexample as text, diagram and tables."""
     record = expected_search_for(found)
-    notes = [f"The run breaks {trace.law.clause}: {trace.law.sentence}"]
-    notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
+    notes = [f"The run violates {trace.law.clause}: {trace.law.sentence}"]
+    notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on, the steps repeat."]
     told = displayed_run(found, record, trace)
     assert told.scene is not None, "a displayed counterexample has a diagram"
     svg = sequence_diagrams.sequence_svg(told.scene, f"{record.name} {record.title}", notes)

@@ -295,7 +295,7 @@ class FairRuns:
 
 
 LOST = "From here no way leads to it any more."
-RESTS = "Nothing that may not be put off can happen here: the world may stay so for ever."
+RESTS = "No step is forced to happen here, so the cluster may stay in this state for ever."
 
 
 def check_progress(model: Model, searched: Tables | None = None) -> tuple[GoalResult, ...]:

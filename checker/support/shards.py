@@ -26,4 +26,7 @@ class Shard(NamedTuple):
 
     def partial_warning(self) -> str:
         """Return a line that warns that the report covers only this shard's share of the work."""
-        return f"{self}: this is a part; the whole passes only if all {self.total} shards pass"
+        return (
+            f"{self}: this is one part of the work, which passes only if all {self.total} shards"
+            " pass"
+        )

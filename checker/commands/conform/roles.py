@@ -58,9 +58,10 @@ PAGE_LINES = 200
 LOG_LINES = 10
 """How many lines of each node's standard error a report shows."""
 OLD_REVISION = (
-    "note: this is revision 1 of the protocol. Even a correct program can leave a head that nobody "
-    "can close, sweep a last copy, fail to read half of a split, and pass records in silence. "
-    "See docs/reference/revisions.md."
+    "note: this is revision 1 of the protocol. Under that revision, even a correct program can"
+    " leave an active segment that nobody can seal, delete the last copy of a segment, fail to"
+    " read half of a split, and skip records without reporting it. See"
+    " docs/reference/revisions.md."
 )
 
 
@@ -164,7 +165,7 @@ def run_role(asked: RoleOptions) -> int:
                 results = play_all(asked, programs, plays)
             programs.finish()
         except StartError as error:
-            raise CommandError(f"{error}; no {' or '.join(roles)} was judged") from None
+            raise CommandError(f"{error}; no {' or '.join(roles)} was tested") from None
         finally:
             programs.close()
     if results.left_out:
@@ -243,7 +244,9 @@ def read_script(path: Path) -> Script:
     try:
         case = load_case(path)
         if not isinstance(case, TargetCase):
-            raise CommandError(f"{path} has no [target]: --role plays cases of the target protocol")
+            raise CommandError(
+                f"{path} has no [target]: --role runs only cases of the target protocol"
+            )
         script = script_of(case)
         check_message_ids(script)
     except CaseError as error:

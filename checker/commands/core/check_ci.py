@@ -38,7 +38,7 @@ from malachi_model.spec.clauses import clauses
 
 Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
-STOPPED = "the search ended before every state was judged"
+STOPPED = "the search ended before every state was checked"
 AS_RECORDED = "its size and goals are as recorded"
 NOT_AS_RECORDED = "The results differ from the recorded ones."
 LEFT_OUT = "The rest is left out, because GitHub shows no longer summary."
@@ -132,7 +132,7 @@ def _invariant_test(scope: Scope, report: Report, law: LawReport, edited: str) -
     elif (reason := check_report.why_undetermined(report)) is not None:
         case.result = [Skipped(f"the scope shows nothing: {reason}")]
     elif law.but_for:
-        case.system_out = f"holds but for {', '.join(law.but_for)}"
+        case.system_out = f"holds except for {', '.join(law.but_for)}"
     return case
 
 
@@ -169,7 +169,7 @@ def markdown_summary(results: Results) -> Iterator[str]:
         yield from unreached
     known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
     if known:
-        yield from ("", "Known findings occurred, which do not fail the check:", "")
+        yield from ("", "These known counterexamples occurred, which does not fail the check:", "")
         yield from (f"- {escape(scope.name)} (mode {scope.mode}): {said}" for scope, said in known)
     for broken in check_report.broken_invariants(searched):
         law, command = broken.law, broken.scope.command

@@ -53,9 +53,9 @@ def size_mismatch(scope: Scope, report: Report) -> str | None:
         return None
     where = depth_mismatch_text(scope, report)
     return (
-        f"{counted[0]:,} states, {counted[1]:,} transitions and depth {counted[2]}, "
-        f"where {pinned[0]:,}, {pinned[1]:,} and {pinned[2]} are on record"
-        f"{where and f' ({where})'}"
+        f"{counted[0]:,} states, {counted[1]:,} transitions and depth {counted[2]}, but the"
+        f" recorded numbers are {pinned[0]:,}, {pinned[1]:,} and"
+        f" {pinned[2]}{where and f' ({where})'}"
     )
 
 
@@ -115,18 +115,18 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
             f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{precondition_note(scope, law)}"
         )
     for hole, times in report.known:
-        yield f"{'let pass':<10} the hole {hole}: {counted(times, 'step')} with a breach"
+        yield f"{'tolerated':<10} the known bug {hole}: {counted(times, 'step')} with a violation"
     for goal in report.goals:
         yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{states_phrase(goal)}"
     for name in report.dead_rules:
         yield f"dead       the rule {name} never fires"
     for name in report.woken_rules:
-        yield f"woken      the rule {name} fires, and is declared dead"
+        yield f"woken      the rule {name} fires, although it is declared dead"
 
 
 def with_findings(verdict: str, findings: Sequence[str]) -> str:
-    """Return the verdict; `holds` also names any known findings, as in `holds but for F6`."""
-    return f"holds but for {', '.join(findings)}" if findings and verdict == "holds" else verdict
+    """Return the verdict; `holds` also names any known findings, as in `holds except for F6`."""
+    return f"holds except for {', '.join(findings)}" if findings and verdict == "holds" else verdict
 
 
 def cases_note(law: LawReport) -> str:
@@ -145,7 +145,7 @@ def precondition_note(scope: Scope, law: LawReport) -> str:
     return (
         f"; its precondition holds in {number}"
         if law.cases is not None
-        else f": due in {number} states"
+        else f": required in {number} states"
     )
 
 
@@ -274,9 +274,12 @@ class ExtraAnalyses:
             said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
             yield f"  {said}; a state counts once for each part that reaches it"
         for complaint in self.complaints or ():
-            yield f"  audit: {complaint.kind}: {complaint.text}"
+            yield f"  determinism: {complaint.kind}: {complaint.text}"
         if self.complaints == ():
-            yield "  audit: rules and invariants answered the same when asked again"
+            yield (
+                "  determinism: the rules and invariants gave the same results when they were run"
+                " again"
+            )
         for number, trace in enumerate(self.traces, 1):
             yield f"shortest counterexample {number} of {len(self.traces)}:"
             yield trace_report(scope, trace, command)
@@ -365,8 +368,8 @@ def recorded_change_lines(
         problems = [each.problem for each in found.caught if each.problem is not None]
         if problems and is_broken:
             yield wrap_sentence(
-                f"{len(problems)} of {len(found.caught)} {kind} end otherwise than recorded;"
-                f" look at them once every invariant holds: malachi-model {kind}"
+                f"{len(problems)} of {len(found.caught)} {kind} differ from their recorded"
+                f" results; once every invariant holds, look at them with: malachi-model {kind}"
             )
             continue
         told_here = problems if is_whole else problems[:MOST]
@@ -385,7 +388,9 @@ def change_messages(scope: Scope, report: Report) -> Iterator[str]:
     if report.verdict == "broken":
         yield from (f"no state reaches {goal.name}" for goal in report.goals if not goal.reached)
         yield from (f"the rule {name} never fires" for name in report.dead_rules)
-        yield from (f"the rule {name} fires, and is declared dead" for name in report.woken_rules)
+        yield from (
+            f"the rule {name} fires, although it is declared dead" for name in report.woken_rules
+        )
 
 
 def failure_lines(
@@ -403,9 +408,9 @@ def failure_lines(
     first, *others = laws
     shown = others if len(others) <= MOST + 1 else others[:MOST]
     for each in shown:
-        yield names_line(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
+        yield names_line(f"also violated: {each.law.name} [{each.law.clause}] in ", each.scopes)
     if len(shown) < len(others):
-        yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
+        yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope, trace, source = first.law, first.scope, first.trace, ""
     if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
@@ -424,14 +429,14 @@ def failure_lines(
     )
     yield from broken_lines(scope, law, describe_harm(*harmful, is_edited=effect is not None))
     if earlier := scope.without[len(first.scope.without) :]:
-        yield names_line("  On the way, it breaks: ", earlier)
+        yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
     yield from () if effect else known_finding_hint(scope, law.name)
     yield from _experiment_lines(scope, law.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
-        yield f"To see what else breaks, add --without {law.name}"
+        yield f"To see which other invariants are violated, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
@@ -442,16 +447,16 @@ def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
     from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
 
     if invariant in unexcused_invariants(scope):
-        yield "  A known hole is open in this run, but only your edit breaks this invariant here."
-        yield "  If the edit moves a hole on purpose: malachi-model check --record-rules"
+        yield "  This run triggers a known bug, but the invariant is violated only with your edit."
+        yield "  If the edit changes a known bug on purpose: malachi-model check --record-rules"
 
 
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
-    assert report.trace is not None, "an invariant is broken"
+    assert report.trace is not None, "an invariant is violated"
     law = report.trace.law
     yield from counterexample_lines(scope, report.trace, None, is_whole=False)[0]
-    yield f"This breaks {law.name} [{law.clause}]. See it again: {scope.command}"
+    yield f"This violates {law.name} [{law.clause}]. See it again: {scope.command}"
 
 
 def edit_lines(edited: Sequence[Edit], first: Collection[str] = ()) -> Iterator[str]:
@@ -502,7 +507,7 @@ def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
     )
     yield from (wrap_sentence(each, "  ") for each in change_messages(scope, report))
     if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
+        yield f"  stopped by {report.stopped_by}: no violation so far, but the search is incomplete"
 
 
 def detail_lines(
@@ -535,7 +540,9 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
 
     if names := findings_shown_by(scope) or [each.name for each in FINDINGS if each.law == law]:
-        yield names_line("  This may be a known finding (`malachi-model explain ID`): ", names)
+        yield names_line(
+            "  This may be a known counterexample (`malachi-model explain ID`): ", names
+        )
 
 
 def symbolic_lines(
@@ -545,7 +552,9 @@ def symbolic_lines(
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
     let_pass = (
-        f", but for any of {', '.join(known)}" if (known := tolerated_findings(scope.name)) else ""
+        f", except for any of {', '.join(known)}"
+        if (known := tolerated_findings(scope.name))
+        else ""
     )
     yield (
         f"{scope.name}: {verdict_of(report)} for all batches and bytes{let_pass},"
@@ -560,7 +569,7 @@ def symbolic_lines(
     for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
         yield f"  {line}"
     if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
+        yield f"  stopped by {report.stopped_by}: no violation so far, but the search is incomplete"
     yield from (f"  {line}" for line in bound_lines(report))
     if report.trace is not None:
         yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"

@@ -425,7 +425,10 @@ class CheckRun(CheckState):
             if not trial.is_complete:
                 believed.append(scope.name)
         if believed:
-            heading = "not every run that a known hole excuses was tried on the recorded rules in: "
+            heading = (
+                "some runs that were attributed to a known bug were not tried again on the"
+                " recorded rules, in: "
+            )
             complain(check_report.names_line(heading, believed))
         if believed and REQUEST.is_made:
             self.exits.append(Exit.UNFINISHED)

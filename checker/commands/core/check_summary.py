@@ -45,7 +45,7 @@ def holes_causing(breaches: Breaches) -> list[Hole]:
 
 def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> str:
     """Return ` apart from known holes`; an empty string if no hole occurred."""
-    return " apart from known holes" if holes_causing(known_violations(searched, expected)) else ""
+    return " apart from known bugs" if holes_causing(known_violations(searched, expected)) else ""
 
 
 def passed_lines(
@@ -63,7 +63,7 @@ def passed_lines(
         yield from (f"  {line}" for line in protocol_lines(searched, expected))
     yield from sampled
     if has_target_defects or (expected and expected.defects.caught):
-        yield "Self-test: the check has caught each bug that was put into the rules to test it."
+        yield "Self-test: the check caught every bug that we injected on purpose to test it."
     yield "Not proved here: anything about larger clusters, or about Malachi's own code."
     yield ""
     yield from next_command_lines(searched, expected)
@@ -80,23 +80,28 @@ def protocol_lines(
     if holes_causing(breaches := known_violations(others, expected)):
         is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
         which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
-        yield f"{which} breaks invariants, but only at its known holes (design flaws)."
+        yield f"{which} violates invariants, but only because of its known bugs."
         if holes_causing(_losses(breaches)):
-            yield "At some holes it loses acknowledged records, or hides them from consumers."
+            yield "Some of these bugs lose acknowledged records, or hide them from consumers."
     if left := holes_causing(known_violations(repaired)):
-        yield names_line("The repaired protocol still has holes: ", [each.name for each in left])
+        yield names_line(
+            "The repaired protocol still has known bugs: ", [each.name for each in left]
+        )
     elif repaired:
-        yield "The repaired protocol, which closes the known holes, breaks no invariant."
+        yield "The repaired protocol, which fixes the known bugs, violates no invariant."
     yield from _target_lines([each for each in searched if each[0].is_target])
 
 
 def _target_lines(searched: Searched) -> Iterator[str]:
     if searched:
-        yield "The target protocol, a new design, breaks no invariant."
+        yield "The target protocol, a new design, violates no invariant."
     generated = [report.states for scope, report in searched if scope.is_generated]
     if len(generated) > 1:
         states = counted(sum(generated), "state")
-        yield f"{len(generated)} of its scopes are generated, and cut no link: {states}."
+        yield (
+            f"{len(generated)} of its scopes are generated, and have no network partitions:"
+            f" {states}."
+        )
 
 
 def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
@@ -109,7 +114,7 @@ def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None"
     names, variants = {name for _, name in breaches}, holes[0].variants
     example = next((each for each in variants if each in names), next(iter(variants)))
     yield f"{f'The {len(BUGS)} known bugs of Malachi:':<32}malachi-model findings"
-    yield f"A run that shows a hole:        malachi-model explain {example}"
+    yield f"A counterexample for one bug:   malachi-model explain {example}"
 
 
 def _losses(breaches: Breaches) -> Breaches:
@@ -121,7 +126,7 @@ def added_harm_lines(searched: Searched, *, is_whole: bool) -> Iterator[str]:
     found = [f"  {it.name}: {said}" for it, report in searched for said in added_harm(it, report)]
     if not found:
         return
-    yield "Warning: more runs do harm than before. Known holes excuse them; is an edit the cause?"
+    yield "Warning: more runs trigger known bugs than before. Check whether an edit is the cause."
     shown = found if is_whole else found[:MOST]
     yield from shown
     if rest := len(found) - len(shown):

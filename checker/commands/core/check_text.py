@@ -50,9 +50,12 @@ def report_lines(
         {kind: unsearched[kind] for kind in unsearched if kind not in told}
     )
     if run.has_records and is_cut_short:
-        yield "defects and findings: not searched while an invariant is broken; -v does it"
+        yield (
+            "seeded defects and known bugs: not searched while an invariant is violated, unless"
+            " you pass -v"
+        )
     for scope, _ in run.reports[:1]:
-        yield from (f"not judged: {law}" for law in scope.without)
+        yield from (f"not checked: {law}" for law in scope.without)
     if run.display_verdict == "changed":
         yield from check_report.edit_lines(run.suspected_edits())
     if run.edit_check is not None:
@@ -94,7 +97,7 @@ def _record_lines(run: CheckState) -> Iterator[str]:
     yield from warning
     if run.edit_check is not None and not warning:
         return  # the report on the edit names the command
-    condition = "Only if you can explain that" if warning else "If that is meant"
+    condition = "Only if you can explain that" if warning else "If that is intended"
     yield f"{condition}, record the numbers: {command}"
 
 

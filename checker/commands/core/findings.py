@@ -52,7 +52,9 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted
 
-FINDINGS_AND_BUGS = "Each is one run that shows a bug or another flaw. A bug can have several."
+FINDINGS_AND_BUGS = (
+    "Each counterexample is one run that shows a bug or design flaw. A bug can have several."
+)
 
 
 @click.command()
@@ -125,7 +127,7 @@ def findings(
         return show_plan(names, form) if is_plan else show_bug_report(names)
     if is_account:
         if names or folder is not None or are_closed:
-            said = "--places tells all places, and takes no NAME, --remedies or --out"
+            said = "--places lists all areas, and takes no NAME, --remedies or --out"
             raise CommandError(said)
         return show_searched_areas(form)
     subjects = [SUBJECTS[each] for each in dict.fromkeys(map(str.lower, names)) if each in SUBJECTS]
@@ -226,7 +228,7 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
     print_results(shown, is_told=bool(names))
     gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
     if searched.caught or searched.unsearched:
-        total = f"{counted(len(searched.caught), 'finding')} reproduced in the model{gone}"
+        total = f"{counted(len(searched.caught), 'counterexample')} reproduced in the model{gone}"
         say(total if names else f"{total}. {FINDINGS_AND_BUGS}")
 
 
@@ -241,7 +243,7 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
     for name in (each for each in wanted if finding_named(each) is None):
         known = [*SUBJECTS, *(word for each in FINDINGS for word in (each.name, each.title))]
         spelled = name.upper() if name[1:].isdecimal() else name
-        raise unknown_name("finding", spelled, known, "malachi-model findings --all")
+        raise unknown_name("bug or counterexample", spelled, known, "malachi-model findings --all")
     found = (finding_named(each) for each in wanted)
     return tuple({each.name: each for each in found if each}.values()) if names else tuple(FINDINGS)
 
@@ -278,7 +280,7 @@ def show_bug_report(names: Sequence[str]) -> Exit:
     if (bug := BUGS.get(names[0].lower())) is None:
         first = select_findings(names)[0].name
         if (shown := bug_shown_by(first)) is not None:
-            raise CommandError(f"{first} is a finding: name its bug, {shown.name}")
+            raise CommandError(f"{first} is a counterexample: name its bug, {shown.name}")
         hole = hole_of(first)
         why = status_of(hole).in_words if hole else "the result of a broken assumption"
         raise CommandError(f"{names[0]} needs no report: it is {why}", Exit.NOTHING)
@@ -317,7 +319,7 @@ def play_model_runs(subjects: Sequence[Bug | Hole]) -> dict[str, Trace] | None:
         if report.stopped_by is not None:
             raise KeyboardInterrupt
         if report.trace is None:
-            output.complain(f"{bug.name} is listed in bugs.toml, but its run breaks no promise")
+            output.complain(f"{bug.name} is listed in bugs.toml, but its run violates no property")
             return None
         played[bug.name] = report.trace
     return played
@@ -332,7 +334,7 @@ def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)
         raise CommandError(
-            f"none of these findings has a test: name some of {having}", Exit.NOTHING
+            f"none of these counterexamples has a test: name some of {having}", Exit.NOTHING
         )
     runs = search_with_todays_callers(tested)
     if runs is None:
@@ -361,8 +363,10 @@ def list_exunit_tests(
             say(f"{bug.name:<20}no test: see `findings {bug.name} --issue`")
     if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
-    said = f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'hole')} to {folder}"
-    say(f"{said}; each fails on the Malachi that we read, until its hole is closed")
+    said = (
+        f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'design flaw')} to {folder}"
+    )
+    say(f"{said}; each test fails on the version of Malachi that we read, until its flaw is fixed")
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
 
 
@@ -408,7 +412,9 @@ def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
     )
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
     for finding in (each for each in chosen if each.remedy is None and len(chosen) < len(FINDINGS)):
-        output.complain(f"{finding.name} has no remedy: try `check {finding.scope} --repaired`")
+        output.complain(
+            f"{finding.name} has no experimental fix: try `check {finding.scope} --repaired`"
+        )
     if form == "json":
         rows = [remedy_json(finding, closed) for finding, closed in tried]
         write_json("remedies", {"remedies": rows, "untried": list(untried)})
@@ -430,21 +436,24 @@ def _try_remedy_task(task: tuple[Finding, str]) -> RemedyResult | None:
 def remedy_lines(tried: Sequence[tuple[Finding, RemedyResult]]) -> Iterator[str]:
     """Yield each remedy, the invariants that fail with it, and its result in each scope."""
     told: set[str] = set()
-    yield "These rules are tried alone, and conflict. Adopt the repairs: malachi-model spec repairs"
+    yield (
+        "Each of these fixes is tried alone, and they conflict with each other. Adopt the repairs"
+        " instead: malachi-model spec repairs"
+    )
     for finding, closed in tried:
         if finding.name not in told and finding.remedy is not None:
             told.add(finding.name)
             yield f"{finding.name} {finding.title}  closed by: {finding.remedy.rule}"
             for each in finding.remedy.gives_up:
-                yield f"  it breaks {each.law}: {each.reason}"
+                yield f"  it violates {each.law}: {each.reason}"
             for each in finding.remedy.leaves:
-                yield f"  it leaves {each.law} broken: {each.reason}"
+                yield f"  it leaves {each.law} violated: {each.reason}"
         end = "as declared" if not closed.problems else "NOT AS DECLARED"
         yield f"  {closed.scope}: {counted(closed.states, 'state')}, {end}"
         yield from (f"    {problem}" for problem in closed.problems)
     bad = sum(bool(each.problems) for _, each in tried)
-    said = f"remedies of {counted(len(told), 'finding')}"
-    yield f"{said}, {counted(len(tried), 'world')} searched, {bad} not as declared"
+    said = f"experimental fixes for {counted(len(told), 'counterexample')}"
+    yield f"{said}, {counted(len(tried), 'scope')} searched, {bad} not as declared"
 
 
 def remedy_json(finding: Finding, closed: RemedyResult) -> dict[str, object]:
@@ -474,8 +483,8 @@ def show_searched_areas(form: Format) -> Exit:
             say(line)
         say("")
     say(
-        f"{counted(len(PLACES), 'place')}. `malachi-model check NAME` searches a scope that is"
-        " named whole, counts its states, and judges its invariants again."
+        f"{counted(len(PLACES), 'area')}. To search a listed scope again and check its invariants,"
+        " run `malachi-model check NAME`."
     )
     return Exit.OK
 
@@ -489,9 +498,9 @@ def area_lines(place: SuspectedArea) -> Iterator[str]:
         yield f"  rests on   {each.name} {each.title}: {each.sentence}"
     for sound in place.sound:
         scope = scope_of(sound)
-        closed = f" with the rule that closes {sound.closed_by}" if sound.closed_by else ""
+        closed = f" with the fix for {sound.closed_by}" if sound.closed_by else ""
         states = counted(recorded_states(sound), "state")
-        yield f"  sound      {scope.name}{closed}, {states}: {sound.what}"
+        yield f"  no bug in  {scope.name}{closed}, {states}: {sound.what}"
         for bound, text in scope.build().bounds.items():
             yield f"               {bound}: {text}"
 

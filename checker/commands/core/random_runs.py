@@ -153,7 +153,7 @@ class Sampled(ABC):
     def sentence(self) -> str:
         """What the scope of the failing run is."""
         if self.near is not None:
-            return "a random run near the edit, shrunk"
+            return "an edit-guided random run, shrunk"
         return f"the random run of seed {self.tally.failing}, shrunk"
 
     def shrink_failure(self) -> ShrunkRun | None:
@@ -171,13 +171,13 @@ class Sampled(ABC):
         tally = self.tally
         runs = f"{counted(tally.runs, 'random run')} of the {self.adjective} protocol"
         if tally.failing is not None:
-            yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
-            yield f"Play it again: {self.again}"
+            yield f"Sampled: {runs}. The run with seed {tally.failing} violates an invariant."
+            yield f"Replay it: {self.again}"
         elif not self.is_complete:
-            yield f"Sampled: {runs}, and not all that were asked for."
+            yield f"Sampled: {runs}, which is fewer than were requested."
         else:
-            holes = " outside the known holes" if tally.holes else ""
-            yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
+            holes = " apart from the known bugs" if tally.holes else ""
+            yield f"Sampled, which proves nothing: {runs} violated no invariant{holes}."
 
     def as_json(self) -> dict[str, object]:
         """Return the result as the value of the field `sampled` in a JSON report."""
@@ -223,7 +223,7 @@ class Sampled(ABC):
 class ClusterSampled(Sampled):
     """The result of random runs of the documented protocol, with any repairs."""
 
-    unit = "act"
+    unit = "action"
 
     def _shrunk_scope(self, seed: int) -> Scope:
         sampler = ClusterSampler(frozenset(self.repairs))
@@ -321,7 +321,7 @@ class TargetSampled(Sampled):
         """Yield a table of how many runs reached each race, and in how many service was due."""
         tally = self.tally
         rows = [(name, tally.races[name], said) for name, said in RACES.items()]
-        rows.append(("service", tally.served, "service was due after the last fault, and judged"))
+        rows.append(("liveness", tally.served, "liveness was checked after the last fault"))
         width = max(len(name) for name, _, _ in rows)
         yield f"{'reached':<{width}} {'runs':>9}"
         for name, runs, said in rows:

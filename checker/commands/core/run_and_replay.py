@@ -188,7 +188,7 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
     for departure in result.departures[:SHOWN]:
         yield from indented(departure.text())
     if len(result.departures) > SHOWN:
-        yield f"  and {len(result.departures) - SHOWN} more places (--format json)"
+        yield f"  and {len(result.departures) - SHOWN} more mismatches (--format json)"
     if is_told or not result.breaks_as_expected:
         for broken in result.broken:
             yield from indented(broken.text())

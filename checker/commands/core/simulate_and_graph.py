@@ -136,7 +136,7 @@ def simulate_command(
 
         def show_progress(begun: int, taken: int) -> None:
             if show is not None:
-                show(f"{scope.name}: walk {begun:,} of {walks:,}, {counted(taken, 'step')}")
+                show(f"{scope.name}: run {begun:,} of {walks:,}, {counted(taken, 'step')}")
 
         report = simulate(
             scope.build(),
@@ -177,7 +177,7 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     model = scope.build()
     trace = report.trace or trace_of_moves(model, report.longest, NO_LAW)
     if not trace.moves and report.trace is None:
-        complain(f"{scope.name}: no walk took a step, so there is none to write")
+        complain(f"{scope.name}: no run took a step, so there is none to write")
         return
     protocol_of(scope).save_counterexample(folder, scope.name, scope, trace)
 
@@ -185,8 +185,8 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
 def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
     """Print the text report of the random walks. `again` is the command that repeats them."""
     say(
-        f"{scope.name}: {report.verdict}, {counted(report.walks, 'walk')}, "
-        f"{counted(report.steps, 'step')}, seed {report.seed}, {report.seconds:.1f} s"
+        f"{scope.name}: {report.verdict}, {counted(report.walks, 'random run')},"
+        f" {counted(report.steps, 'step')}, seed {report.seed}, {report.seconds:.1f} s"
     )
     for goal in report.goals:
         say(f"  {'reached' if goal.reached else 'not reached':<11} {goal.name}")
@@ -195,15 +195,21 @@ def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
     if report.stopped_by is not None:
         say(f"  stopped by {report.stopped_by}")
     if report.trace is None and not report.steps:
-        say("No walk took a step, so no step was judged.")
+        say("No run took a step, so nothing was checked.")
         return
     if report.trace is None:
         known = ", ".join(tolerated_findings(scope.name))
-        let_pass = known and f", but for any of {known}"
-        say(f"No walk broke an invariant{let_pass}. This proves nothing: see `check {scope.name}`.")
+        let_pass = known and f", except for any of {known}"
+        say(
+            f"No random run violated an invariant{let_pass}. Random runs can miss bugs; to search"
+            f" every state, run `check {scope.name}`."
+        )
         return
     kept = counted(len(report.trace.moves), "step")
-    say(f"  a walk of {counted(report.walked or 0, 'step')} broke an invariant; {kept} are enough:")
+    say(
+        f"  a run of {counted(report.walked or 0, 'step')} violated an invariant; these {kept} are"
+        " enough to show it:"
+    )
     say(counterexamples.trace_report(scope, report.trace, again))
     for line in edit_lines(edits.edited_definitions()):
         say(line)

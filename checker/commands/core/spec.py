@@ -113,12 +113,15 @@ def table_of_contents() -> str:
     lines = ["# The specification", ""]
     for name in PAGES:
         count = sum(clause.chapter == name for clause in clauses())
-        lines.append(f"- `{name}`" + (f": {count} clauses" if count else ""))
+        lines.append(f"- `{name}`" + (f": {count} rules" if count else ""))
         lines += [f"  - `{part}`" for part in pages_of(name)[1:]]
     for kind in ("functions", "commands", "replies"):
         named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
         lines += ["", f"{kind.capitalize()}: {_with_commas(named)}."]
-    told = "`malachi-model spec NAME` shows a page, a clause, or what is said of a name or a word."
+    told = (
+        "`malachi-model spec NAME` shows a chapter, a rule, or the rules that mention a name or a"
+        " word."
+    )
     return "\n".join([*lines, "", told])
 
 

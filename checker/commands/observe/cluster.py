@@ -434,7 +434,7 @@ def play_locally(
                 write_json_lines(asked.events, event_log_lines(run, kinds, asked.skew_ms))
                 write_json_lines(asked.history, client_history_lines(run))
                 if show is not None:
-                    show(f"{campaign.runs + own.runs} of {due} seeds played")
+                    show(f"{campaign.runs + own.runs} of {due} seeds run")
                 if should_stop(asked, own):
                     return
         finally:
@@ -476,7 +476,7 @@ def play_on_workers(
         """Show how many seeds have been played, followed by a worker's progress text."""
         if show is not None:
             runs = sum(each.runs for each in arrived.values())
-            show(f"{runs} of {due} seeds played{said and '; '}{said}")
+            show(f"{runs} of {due} seeds run{said and '; '}{said}")
 
     try:
         with connect_scheduler(address) as scheduler:
@@ -502,7 +502,7 @@ def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None
         output.write_file(path, b"".join(map(to_json_line, written)).decode())
         if "footer" not in written[-1]:
             said = f"{path} ends early, where a topic moves or is deleted"
-            complain(f"{said}: for a whole run, give --faults without migrate and delete")
+            complain(f"{said}: for a complete run, give --faults without migrate and delete")
 
 
 def build_report(
@@ -619,7 +619,7 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         runs = counted(each["runs"], "run")
         is_unharmed = each["harm"]["kind"] == each["harm"]["invariant"]
         what = "an invariant is broken" if is_unharmed else "clients are harmed"
-        yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
+        yield f"BUG IN THE PROTOCOL: every call follows the specification, and yet {what} ({runs})"
         yield from failure_lines(each, "judge")
     for each in report["known"]:
         yield f"known failure: {each['call']}, {each['place']} ({counted(each['runs'], 'run')})"
@@ -627,29 +627,29 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     reached = report["coverage"]
     branches, clauses = reached["unreached_branches"], reached["unreached_clauses"]
     yield (
-        f"reached of the reference: {reached['branches']} of {reached['branches'] + len(branches)}"
-        f" branches, {reached['clauses']} of {reached['clauses'] + len(clauses)} clauses,"
-        f" {reached['pairs']:,} pairs of clauses"
+        f"coverage of the reference: {reached['branches']} of"
+        f" {reached['branches'] + len(branches)} branches, {reached['clauses']} of"
+        f" {reached['clauses'] + len(clauses)} rules, {reached['pairs']:,} pairs of rules"
     )
     if is_verbose or report["runs"] >= RUNS:
         hint = "" if is_verbose else " (-v lists the branches)"
-        yield f"never reached: {', '.join(clauses) or 'no clause'}{hint}"
+        yield f"never reached: {', '.join(clauses) or 'no rule'}{hint}"
     else:
-        yield f"never reached: {counted(len(clauses), 'clause')} (-v lists them, and the branches)"
+        yield f"never reached: {counted(len(clauses), 'rule')} (-v lists them, and the branches)"
     yield from (f"  {each}" for each in branches if is_verbose)
     judged = report["judged"]
     yield (
-        f"judged: {counted(judged['answers'], 'answer')} to clients, with"
-        f" {counted(judged['acknowledged'], 'record')} acknowledged"
-        f" and {judged['delivered']:,} delivered, counting each reader's copy"
+        f"checked: {counted(judged['answers'], 'answer')} to clients, with"
+        f" {counted(judged['acknowledged'], 'record')} acknowledged and {judged['delivered']:,}"
+        " delivered, counting each reader's copy"
     )
     wrong, harmed = sum(each["runs"] for each in report["departures"]), report["runs_with_holes"]
     yield (
-        f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"
-        f" {wrong or 'none'} with a mismatch, {harmed or 'none'} with a hole of the protocol"
+        f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}: {wrong or 'none'}"
+        f" with a mismatch, {harmed or 'none'} with a bug in the protocol itself"
     )
     if "unplayed" in report:
-        yield f"unfinished: {counted(report['unplayed'], 'seed')} not played"
+        yield f"unfinished: {counted(report['unplayed'], 'seed')} not run"
     if "shard" in report:
         yield Shard(**report["shard"]).partial_warning()
 
@@ -667,9 +667,11 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
         yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
     if holes := failure.get("holes"):
         named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in holes.items())
-        yield f"  It belongs to the hole {named}: see `{PROGRAM} findings {next(iter(holes))}`"
+        yield (
+            f"  It is caused by the known bug {named}: see `{PROGRAM} findings {next(iter(holes))}`"
+        )
     elif "holes" in failure and not failure.get("finding"):
-        yield f"  It belongs to no hole of `{PROGRAM} findings`."
+        yield f"  It matches none of the known bugs that `{PROGRAM} findings` lists."
     if failure.get("case"):
         yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
         if failure.get("law", "") is None:

@@ -81,8 +81,8 @@ class FileGroup:
         names = [each for each in dict.fromkeys(self.names) if each not in strays]
         more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
         is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
-        lines = [f"{', '.join(names[:NAMED])}{more}: judged as {WORDS[self.kind][is_plural]}"]
-        lines += (f"not judged: {each}" for each in strays.values())
+        lines = [f"{', '.join(names[:NAMED])}{more}: checked as {WORDS[self.kind][is_plural]}"]
+        lines += (f"not checked: {each}" for each in strays.values())
         return [printable(cut_middle(each)) for each in lines]
 
 
@@ -176,7 +176,7 @@ def judge(
         say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
         return Exit.OK
     if not paths or "" in paths:
-        raise CommandError("name a file to judge, a folder, or - for standard input")
+        raise CommandError("name a file to check, a folder, or - for standard input")
     with ExitStack() as stack:
         # Only its mapping can tell that a log of another format holds events.
         kind: Kind | None = options["kind"] or ("events" if options["mapping"] else None)
@@ -250,7 +250,7 @@ def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
         refusals.append(f"{said}: name the logs of one run, and not their folder")
     yield from (FileGroup(None, [Input(folder, None, each)]) for each in refusals)
     if not paths and not refusals:
-        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to judge"
+        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to check"
         yield FileGroup(None, [Input(folder, None, said)])
 
 
@@ -289,9 +289,9 @@ def way_to_repair(case: Path) -> str:
     """Return the sentence that says how to try the repairs on a case."""
     recording = shlex.quote(f"runs/{case.stem}.jsonl")
     return (
-        "To see where the repaired protocol acts differently, record the case and judge that:"
-        f" malachi-model judge {shlex.quote(str(case))} --out runs;"
-        f" malachi-model judge {recording} --repaired"
+        "To see where the repaired protocol behaves differently, record the case and check the"
+        f" recording: malachi-model judge {shlex.quote(str(case))} --out runs; malachi-model judge"
+        f" {recording} --repaired"
     )
 
 
@@ -304,7 +304,7 @@ def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcom
             raise
         names = ", ".join(each.name for each in group.inputs)
         strays = ", ".join(each.name for each in group.unrecognised_inputs)
-        said = f"{error}. Not judged, because a run needs all its logs: {names}"
+        said = f"{error}. Not checked, because a run needs all its logs: {names}"
         advice = f". Leave out or replace {strays}" if strays else ""
         raise CommandError(said + advice, error.code, error.details) from None
 
@@ -421,5 +421,5 @@ def judge_and_show_all(
 def total_line(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
     """Return the closing line: how many reports passed, and which inputs were not judged."""
     names = dict.fromkeys("files in " * is_folder(each.path) + each.name for each in unjudged)
-    rest = f"; not judged: {', '.join(names)}" if names else ""
+    rest = f"; not checked: {', '.join(names)}" if names else ""
     return printable(cut_middle(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))

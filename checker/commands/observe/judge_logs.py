@@ -61,7 +61,9 @@ def judge_logs(
             raise
         is_interrupted = isinstance(error, KeyboardInterrupt)
         code = error.code if isinstance(error, CommandError) else Exit.UNFINISHED
-        report.add_flaw("end", code, f"{str(error) or 'interrupted'}; judged up to there")
+        report.add_flaw(
+            "end", code, f"{str(error) or 'interrupted'}; the events up to that point were checked"
+        )
         judging.finish()
     traced = list(tracer.traced_anomalies())
     causes = anomaly_lines(clients, traced, len(anomalies), is_judged=report.has_history)

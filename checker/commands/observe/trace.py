@@ -42,7 +42,7 @@ ENDINGS = {
     "resharded": "the vnodes of {node} changed, so the tracer detached: start it again",
     "full": "the tracer's queue on {node} reached --queue, so it detached: " + SLOWER,
     "late": f"events on {{node}} waited {DELAY_SECONDS} s to be written, so the tracer detached:"
-    f" {SLOWER}, or write to a faster place",
+    f" {SLOWER}, or write to a faster disk",
 }
 
 

@@ -111,12 +111,13 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
         closed = " and ".join(each["repairs"])
         finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])
         _print_wrapped(
-            f"HOLE {each['hole']} ({finding}), closed by {closed};"
-            f" it fails where {_join_with_or(each['steps'])}"
+            f"KNOWN BUG {each['hole']} ({finding}), repaired by {closed}; the proof fails where"
+            f" {_join_with_or(each['steps'])}"
         )
     if holes:
         say(
-            "`malachi-model findings NAME` shows the run of a finding, and -v a state for each step"
+            "`malachi-model findings NAME` shows a counterexample, and -v shows a state for each"
+            " failing step"
         )
     for step, law in refuted:
         if shows_all or not missing_repairs(step, repairs):

@@ -45,7 +45,10 @@ class Reached(NamedTuple):
         """Yield the report."""
         if self.harmful is not None:
             played, (breach, *_) = self.harmful.player.played, self.harmful.player.breaches
-            yield f"A run of {counted(len(played), 'step')} does harm: {breach.harm}. It ends so:"
+            yield (
+                f"A run of {counted(len(played), 'step')} violates a safety property:"
+                f" {breach.harm}. These are its last steps:"
+            )
             for number, step in list(enumerate(played, 1))[-SHOWN_STEPS:]:
                 yield cut_middle(f"  {number}. {step_text(step)}", LONGEST_LINE)
             return

@@ -33,10 +33,10 @@ from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.wording import counted
 
 THEOREM = (
-    "a record that was acknowledged or served stays on a sound, listed disk, at its offset and"
-    " below its segment's seal, until a request covers its removal, as long as fewer than half of"
-    " the segment's listed copies are lost or damaged; no other record is acknowledged or served"
-    " there"
+    "a record that was acknowledged or served stays on an intact copy in its segment's replica"
+    " set, at its offset and below the sealed end, until a request allows its deletion, as long as"
+    " fewer than half of the segment's copies are lost or damaged; no other record is acknowledged"
+    " or served at that offset"
 )
 COVERED = (
     "every offset, size, time and id, and any number of records, moves, frontends and coordinators",
@@ -44,7 +44,7 @@ COVERED = (
 )
 ASSUMPTIONS = (
     "a vnode's log is linearizable, and further vnodes join as the second does",
-    "no node lies, a store is told of damage, and a blank disk gets an id that none has had",
+    "no node lies, a store is told of damage, and a new disk gets an id that no disk has had",
     "no client has # in its name, or uses the id of a request for other records",
     "a role treats what lies beyond the bounds as it treats what lies within them",
 )
@@ -112,7 +112,7 @@ def prove_target(
     chosen = {*touched, CONCLUSION} if is_edited else chosen_obligations(every, words)
     names = [name for name in dict.fromkeys(touched + every) if name in chosen]
     part = f"{len(names)} of " if len(names) < len(every) else ""
-    cost = "the whole proof takes about four CPU minutes"
+    cost = "the full proof takes about four CPU minutes"
     complain(f"{part}{counted(len(every), 'obligation')} to prove; {cost}")
     is_theorem = is_edited or not part
     unsure = doubts_of_uniformity(last) if is_theorem and not is_uniform else []

@@ -56,7 +56,7 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
             " them without Pyodide"
         )
     if not is_checkout():
-        output.complain("the tests of each clause are left out: only a checkout has them")
+        output.complain("the tests of each rule are left out: only a checkout has them")
     output.say(f"{counted(count, 'page')} in {folder}")
     return Exit.OK
 

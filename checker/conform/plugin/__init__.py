@@ -17,7 +17,7 @@ GROUP = "conformance of a broker (malachi-model)"
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options and the ini keys that name an adapter and its configuration."""
     group = parser.getgroup("malachi-conform", GROUP)
-    of_adapter = "judge the broker behind this adapter: each scenario is an item"
+    of_adapter = "test the frontend behind this adapter, with one test item for each scenario"
     group.addoption("--conform-adapter", metavar="COMMAND", help=of_adapter)
     of_config = f"take adapter, profiles, level and known failures from FILE [{CONFIG}]"
     group.addoption("--conform-config", metavar="FILE", help=of_config)

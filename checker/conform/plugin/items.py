@@ -149,7 +149,7 @@ class ScenarioPlayer:
         level = self.settings.level or welcome.level
         result = run_scenario(self._bench, scenario, level)
         weighed = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
-        return weighed, f"{welcome.implementation}, judged at {level}"
+        return weighed, f"{welcome.implementation}, tested at {level}"
 
     def close(self) -> None:
         """Stop the adapter."""

@@ -26,7 +26,7 @@ def write_junit(summary: Summary, path: Path) -> None:
         cases.append(junit_case("the adapter starts", "adapter", error, seconds=None))
     if summary.interruption:
         facts["interrupted"] = summary.interruption
-        cases.append(junit_case("every scenario is played", "run", Skipped(summary.interruption)))
+        cases.append(junit_case("every scenario is run", "run", Skipped(summary.interruption)))
     if summary.gaps:
         facts["not shown"] = escape_text("; ".join(summary.gaps))
     for number, group in enumerate(summary.causes, 1):

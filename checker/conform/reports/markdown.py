@@ -55,7 +55,7 @@ def heading_lines(summary: Summary) -> Iterator[str]:
         yield ""
         yield f"{causes_line(summary)}:"
         yield ""
-        yield "| what is wrong | clause | scenarios | see it again |"
+        yield "| what is wrong | rule | scenarios | see it again |"
         yield "| --- | --- | --- | --- |"
 
 

@@ -38,9 +38,9 @@ Each value says how the callers can avoid it.
 """
 UNKNOWN: Mapping[Seen | None, str] = {
     "neither": "{probe} matches neither the documented protocol nor {repair}",
-    "unsupported": "the adapter cannot play {probe}",
+    "unsupported": "the adapter cannot run {probe}",
     "unseen": "the adapter imitates the code that {repair} changes",
-    None: "the adapter broke down before {probe} was played",
+    None: "the adapter broke down before {probe} was run",
 }
 
 
@@ -113,12 +113,12 @@ def hole_lines(found: ProbeResults) -> Iterator[str]:
     """
     if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
         why = "as the adapter lacks calls"
-        yield f"repairs of the protocol's known flaws (holes): not tested, {why}"
+        yield f"repairs of the protocol's known bugs: not tested, {why}"
         return
     every = hole_verdicts(found)
     counts = Counter(each.status for each in every)
     yield (
-        f"holes of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
+        f"known bugs of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
         f" {counts['not visible']} not visible from here"
     )
     width = max(len(each.hole) for each in every)

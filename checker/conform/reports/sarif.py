@@ -27,19 +27,31 @@ NAMED = 20
 """The most scenarios that are listed for one cause."""
 RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
-        "fail/reply": ("Mismatch in a reply", "The broker answers a call as no clause allows."),
-        "fail/effect": ("Mismatch in an effect", "The broker asks for an effect that is not due."),
+        "fail/reply": (
+            "Mismatch in a reply",
+            "The frontend's reply to a call is not allowed by any rule.",
+        ),
+        "fail/effect": (
+            "Mismatch in an effect",
+            "The frontend makes a request that the specification does not expect.",
+        ),
         "fail/state": (
             "Mismatch in the state",
-            "After a call the broker holds what no clause allows.",
+            "The frontend's state after a call is not allowed by any rule.",
         ),
         "fail/crash": ("A call crashes", "The broker raises where the reference answers."),
         "unsupported": ("Not tested", "The adapter lacks a call that the scenario makes."),
-        "error/exit": ("The adapter ended", "The adapter ended while a scenario was played."),
+        "error/exit": ("The adapter ended", "The adapter exited in the middle of a scenario."),
         "error/timeout": ("No answer in time", "The adapter did not answer within its time."),
         "error/protocol": ("No message", "The adapter sent what the protocol does not have."),
-        "flaky": ("Not the same twice", "The scenario ended differently when played again."),
-        "inconclusive": ("Undecided", "What was seen neither keeps nor breaks a clause."),
+        "flaky": (
+            "Not the same twice",
+            "The scenario had a different result when it was run again.",
+        ),
+        "inconclusive": (
+            "Undecided",
+            "The test could not decide whether the frontend follows the rules.",
+        ),
         UNEXPECTED: ("A known failure passes", "Take the scenario off the list of known failures."),
     }
 )

@@ -397,7 +397,7 @@ class Summary:
         lines = []
         for scope in self.exhausted:
             played, total = sum(each.id in ids for each in scope.scenarios), len(scope.scenarios)
-            part = f"; only {played:,} of their {counted(total, 'scenario')} played"
+            part = f"; only {played:,} of their {counted(total, 'scenario')} were run"
             lines.append(scope.line() + (part if played < total else ""))
         return tuple(lines)
 
@@ -410,9 +410,7 @@ class Summary:
                 said = f"the adapter lacks calls for {counted(scope.unsupported, 'transition')}"
                 found[f"undecided: {said} of {scope.scope}"] = Exit.UNDETERMINED
             elif not scope.covered:
-                found[f"undecided: no transition of {scope.scope} can be played"] = (
-                    Exit.UNDETERMINED
-                )
+                found[f"undecided: no transition of {scope.scope} can be run"] = Exit.UNDETERMINED
         if self.weighed and self.is_whole and not self.failed and "pass" not in self.counts:
             found["undecided: no scenario passed"] = Exit.UNDETERMINED
         return found

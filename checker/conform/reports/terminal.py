@@ -60,7 +60,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
 def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     """Yield the counts of a run, what it could not test, the open holes and the level reached."""
     checked = CHECKED[summary.level]
-    yield f"{summary.implementation}, judged at {summary.level} (this level checks {checked})"
+    yield f"{summary.implementation}, tested at {summary.level} (this level checks {checked})"
     yield counts_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
     yield from (f"{line} (-v lists the scenarios)" for line in unsupported_lines(summary))
@@ -81,8 +81,8 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     is_selected = {each.result.scenario.id.startswith(SELECTED) for each in summary.failed}
     if summary.listed and is_selected == {True}:
         yield (
-            "only selected walks fail, which may show a known failure in a new way"
-            " (`conform run --write-known` on the same file adds them, and keeps the reasons)"
+            "only selected random runs fail, which may show a known failure in a new way (`conform"
+            " run --write-known` on the same file adds them, and keeps the reasons)"
         )
     if summary.interruption:
         yield summary.interruption
@@ -101,7 +101,7 @@ def low_level_lines(summary: Summary) -> Iterator[str]:
         (it.level, it.lacks or it.scenario.reported_profiles) for it in results
     )
     if summary.level == "L0":
-        yield "only L0 was judged, as the adapter's welcome or --level asks: try --level L1"
+        yield "only L0 was tested, as the adapter's welcome or --level asks: try --level L1"
     for height, (level, higher) in enumerate(pairwise(LEVELS)):
         if level == summary.level:
             return

@@ -99,7 +99,9 @@ class Reports:
                     yield Flaw("TGT-50", "lets a segment expire that is within its limits")
             case m.Remove(_, moves) if moves is not None:
                 if send not in self._orders():
-                    yield Flaw("TGT-51", "removes a copy that is no leftover, or may be needed")
+                    yield Flaw(
+                        "TGT-51", "removes a copy that is not stale, or that may still be needed"
+                    )
             case m.MoveReplica(segment_id, moves, old, new):
                 topic, listed = self.listing(segment_id)
                 if listed is None or (old, new) not in self.best_moves(topic, listed):
@@ -118,7 +120,7 @@ class Reports:
             return
         held, target = copies[disks[source]], disks[order.to]
         if held.status is m.Status.DAMAGED or held.end < end:
-            yield Flaw("TGT-49", "asks a source that has reported no whole copy")
+            yield Flaw("TGT-49", "asks a source that has reported no complete copy")
         if min(order.start, end) != min(copies[target].end, end):
             yield Flaw("TGT-49", f"does not begin where the copy of {order.to} ends")
         is_listed = target in order.segment.replicas
@@ -195,7 +197,9 @@ class Duties(Evidence):
             if self.is_first_revision:
                 continue
             if isinstance(send.message, m.Fence) and send.message.segment.id not in self.closable:
-                self.forbid(event, send, Flaw("TGT-47", "closes a head without a cause"))
+                self.forbid(
+                    event, send, Flaw("TGT-47", "fences an active segment without a reason")
+                )
             flaws = [next(reports.flaws(send), None) for reports in known]
             if flaws and flaws[0] is not None and None not in flaws:
                 self.forbid(event, send, flaws[0])
@@ -228,7 +232,7 @@ class Duties(Evidence):
         self.wanted = []
         for send, since in self.due_since.items():
             if self.ticks - since >= BACKLOG_ROUNDS:
-                harm = f"{self.name} never sends what has been due for {BACKLOG_ROUNDS} ticks"
+                harm = f"{self.name} has not sent a required message for {BACKLOG_ROUNDS} ticks"
                 details = comparison(self.name, sends, [send], [], ())
                 raise ClauseError(CLAUSES[type(send.message)], harm, details)
 

@@ -172,12 +172,12 @@ class Evidence:
                 if not isinstance(asked, m.Produce) or not set(records) <= set(asked.records):
                     yield Flaw("TGT-38", "has other records than its request")
                 if segment.seal is not None or send.to != segment.primary.broker:
-                    yield Flaw("TGT-38", "does not go to the primary of a head")
+                    yield Flaw("TGT-38", "does not go to the primary of an active segment")
                 earlier = self.appended.get(request, set()) - {segment.id}
                 if any(m.Absent(request, each) not in self.absent for each in earlier):
                     yield Flaw("TGT-39", "has a batch that an earlier segment may have")
             case m.Locate(_, segment) if segment.seal is None:
-                yield Flaw("TGT-39", "looks for a batch in a head")
+                yield Flaw("TGT-39", "looks for a batch in an active segment")
             case m.Read(_, segment, start, most) if start < segment.start or most < 1:
                 yield Flaw("TGT-36, TGT-41", "begins below its segment, or asks for no record")
             case m.Operate(request, command, version):
@@ -205,7 +205,9 @@ class Evidence:
                 if all(each.seal is None for each in self.segments.get(segment_id, ())):
                     yield Flaw("TGT-50", "names a segment that no view showed as sealed")
             case m.MoveReplica() as move if not self._is_copied(move):
-                yield Flaw("TGT-49", "lists a disk that has reported no whole copy for this move")
+                yield Flaw(
+                    "TGT-49", "lists a disk that has reported no complete copy for this move"
+                )
             case m.Remove(segment_id, None):
                 if not any(topic.has_expired(segment_id) for topic in self.topics):
                     yield Flaw("TGT-51", "removes a copy that no view showed as expired")

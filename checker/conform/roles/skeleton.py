@@ -17,13 +17,13 @@ METHOD = '''
         # FILL IN
 '''
 STARTS = {
-    "store": "The store formats a blank disk, or else fences its open copies (TGT-1, TGT-2).",
+    "store": "The store formats an empty disk, or else fences its open copies (TGT-1, TGT-2).",
     "vnode": "The vnode starts with `self.durable`, or with `self.first_entries` if that is empty.",
     "coordinator": "The coordinator starts, and remembers nothing. It waits for its first tick.",
     "frontend": "The frontend starts without jobs. It keeps only `taken`, in `self.durable`.",
 }
 TICKS = {
-    "store": "The timer fires. The store reminds the followers that owe it an answer (TGT-52).",
+    "store": "The timer fires. The store sends a heartbeat to each follower that lags (TGT-52).",
     "vnode": "The timer fires. The vnode checks disks, repeats news, and drops late proposals.",
     "coordinator": "The timer fires. The coordinator acts on its reports, and asks again (TGT-46).",
     "frontend": "The timer fires. Each job asks again, or gives up if it is late (TGT-45).",

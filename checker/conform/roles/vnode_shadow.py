@@ -264,7 +264,7 @@ def _flaw_in_placement(node: Vnode, head: Segment, suspects: frozenset[Broker]) 
     for place, disk in enumerate(head.replicas):
         merits = _merits(node, head.id, head.replicas[:place], suspects)
         if disk not in merits:
-            return "a disk that is not the last known one of a broker in service"
+            return "a disk that is not the last known one of a broker that is not retired"
         best = max(merits, key=merits.__getitem__)
         if merits[best] > merits[disk]:
             reason = "is not suspected" if merits[best][0] > merits[disk][0] else "adds a domain"

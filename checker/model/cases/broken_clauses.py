@@ -31,7 +31,7 @@ Each maps to its main clause.
 def first_cited_clause(function: Callable[..., object]) -> str:
     """Return the id of the first clause that a function's docstring cites."""
     found = CITED.search(function.__doc__ or "")
-    assert found is not None, f"{function.__name__} cites no clause"
+    assert found is not None, f"{function.__name__} cites no rule"
     return found[1]
 
 

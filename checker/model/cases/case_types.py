@@ -212,7 +212,7 @@ class Violated:
         if self.finding is None:
             return said
         name = self.finding.partition(" ")[0]
-        return f"{said}\n  known finding {self.finding}: `malachi-model findings {name}` tells it"
+        return f"{said}\n  known counterexample {self.finding}: see `malachi-model findings {name}`"
 
 
 @dataclass(frozen=True, slots=True)

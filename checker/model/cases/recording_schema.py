@@ -59,7 +59,7 @@ FAULT = with_description(
 REFUSED = record({"error": {}})
 LAST = record({"ok": WHOLE})
 EFFECT = with_description(
-    "What the call asked of the world around it, and what it was answered.",
+    "The requests that the call made, and the replies that it got.",
     any_of(
         record({"kind": {"const": "command"}, "request": ref("command"), "reply": {}}),
         record(

@@ -308,7 +308,9 @@ class CallDifference:
             f"  {self.clause}: {sentence_of(self.clause)}",
         ]
         if more:
-            lines.append(f"  and at {more} more {'place' if more == 1 else 'places'} below it")
+            lines.append(
+                f"  and {more} more {'difference' if more == 1 else 'differences'} below it"
+            )
         return "\n".join(map(printable, lines))
 
 
@@ -408,7 +410,7 @@ Progress = Callable[[int, int], None]
 
 
 WITHOUT_FOOTER = (
-    "nothing shows that the recording is whole: a footer would (malachi-model schema recording)"
+    "nothing shows that the recording is complete: a footer would (malachi-model schema recording)"
 )
 
 

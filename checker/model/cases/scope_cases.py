@@ -110,7 +110,7 @@ def model_and_target(world: Setup, scope: Scope) -> tuple[Model, str]:
         build = finding.remedy.without if world.remedy is None else finding.remedy.build
         return build(scope.name), finding.law
     if world.remedy is not None:
-        raise MalformedError(f"there is no remedy for {finding.name}")
+        raise MalformedError(f"there is no experimental fix for {finding.name}")
     return finding.build(), finding.law
 
 

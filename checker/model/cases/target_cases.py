@@ -48,7 +48,7 @@ MOST_BUSY_ROUNDS = 100
 MOST_TICKS = 1_000_000
 SHOWN = 6
 """How many of the messages in flight an error names."""
-NOT_DUE = "service is not due, so serving and healing are not judged"
+NOT_DUE = "liveness is not required in this run, so serving and healing are not checked"
 
 
 class Script(NamedTuple):
@@ -293,7 +293,9 @@ def run_target_case(case: TargetCase) -> CaseResult:
     notes = []
     unread = ""
     if expected in RETIRED_INVARIANTS:
-        notes.append(f"{expected} is retired, so only the promises are judged")
+        notes.append(
+            f"{expected} is retired, so only today's safety and liveness properties are checked"
+        )
         case = replace(case, breaks=None)
     steps = play_steps(player, script.steps, who, is_counterexample=expected is not None)
     for step, is_excused in steps:
@@ -313,7 +315,10 @@ def run_target_case(case: TargetCase) -> CaseResult:
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
     if player.losses.forfeited:
-        notes += (f"{each} Its records are not promised." for each in excess_losses(player.truth))
+        notes += (
+            f"{each} Its records are no longer guaranteed to survive."
+            for each in excess_losses(player.truth)
+        )
     return CaseResult(case, tuple(taken), mismatches, broken, _summary_of(player, notes), unread)
 
 

@@ -79,7 +79,8 @@ def parse_task(line: str, *, is_atomic: bool) -> Task:
                 bool(said["wrong"]),
             )
     raise ValueError(
-        f"{line!r} is no act of a script: {_spelling_hint(line)}docs/scripts.md lists the acts"
+        f"{line!r} is not an action of a script: {_spelling_hint(line)}docs/scripts.md lists the"
+        " actions"
     )
 
 
@@ -137,7 +138,10 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
                 said = f"{produced[record]!r} and {line!r} both produce {record}"
                 yield line, f"{said}: give each record a name of its own"
             elif script.steps and re.fullmatch(r"([xyz])\1?\d", record):
-                yield line, f"the audit produces {record} too: begin names with a letter before x"
+                yield (
+                    line,
+                    f"the final check also produces {record}: begin names with a letter before x",
+                )
             produced[record] = line
         brokers = re.findall(r"\bb\d\b", "" if produces else line)
         for setting, named, known in (

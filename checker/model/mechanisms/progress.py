@@ -78,10 +78,13 @@ def with_liveness_goals(model: Model, world: World, findings: Collection[str] = 
 def roll_goals(world: World) -> Iterator[ProgressGoal]:
     """[ROL-38] Yield the goals that every pending roll is eventually sealed or cleared."""
     for name in world.frontends:
-        said = f"Whatever was lost, some way leads to where {name} owes no roll."
+        said = f"Whatever messages were lost, {name} can still finish its pending rolls."
         goal = f"an_owed_roll_of_{name}_can_still_be_settled"
         yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), has_no_pending_roll)
-        goal, said = f"an_owed_roll_of_{name}_is_settled_at_last", f"{name} owes no roll for ever."
+        goal, said = (
+            f"an_owed_roll_of_{name}_is_settled_at_last",
+            (f"{name} eventually finishes every pending roll."),
+        )
         yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), has_no_pending_roll)
 
 
@@ -102,7 +105,8 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
         yield _inevitable_goal(
             f"{name}_leaves_a_stale_head_at_last",
             "RFR-30",
-            f"{name} does not go on with a sealed head for ever, while it refreshes. (P3)",
+            f"If {name} keeps refreshing, it eventually stops using a sealed segment as its active"
+            " one. (P3)",
             (name, "control", f"{name}.read"),
             has_no_sealed_head,
             may_refresh_head,
@@ -129,7 +133,9 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
     goal = "a_closed_head_is_recorded_at_last"
-    sentence = "No store stays fenced under a head that is listed as active."
+    sentence = (
+        "A store does not stay fenced for ever while the control plane lists its segment as active."
+    )
     yield _inevitable_goal(goal, "ROL-39", sentence, ("control", "logs"), no_head_is_fenced)
     yield ProgressGoal(
         "a_refused_reshape_can_be_tried_again",
@@ -158,7 +164,8 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
     writable = ProgressGoal(
         "a_range_can_take_writes_again",
         "ROL-39",
-        "Whatever was fenced, some way leads to where a majority of the head's copies is open.",
+        "Whatever was fenced, the range can still get an active segment with a majority of"
+        " unfenced copies.",
         "possible",
         ("control", *world.brokers, *copies),
         partial(is_writable, world),
@@ -170,7 +177,8 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
     for name in world.sweepers:
         goal = f"an_unanswered_roll_of_{name}_is_settled_at_last"
         sentence = (
-            f"{name} owes no roll for ever, whatever became of the primary that it names. (P10)"
+            f"{name} eventually finishes every pending roll, whatever happened to the segment's"
+            " primary. (P10)"
         )
         yield _inevitable_goal(goal, "RFR-15", sentence, (name,), has_no_pending_roll)
 
@@ -217,7 +225,7 @@ def consumer_goals(_: World) -> Iterator[ProgressGoal]:
     )
     yield possible
     name = "a_consumer_reaches_the_end_at_last"
-    said = "No hole, empty segment or expired ancestor keeps it from there for ever."
+    said = "No gap, empty segment or expired ancestor keeps it from there for ever."
     yield replace(possible, name=name, sentence=said, kind="inevitable")
 
 

@@ -394,7 +394,7 @@ class World:
         future, troubles = self.future, self.troubles
         is_one = self.budgets[-1] == 1
         return {
-            "begins": "with a store that holds more than its edge"
+            "begins": "with a store that holds records beyond the sealed end"
             if self.before.failovers
             else "with an empty topic",
             "records": f"by key: {', '.join(map(str, future.keys)) or 'none'}",
@@ -417,7 +417,7 @@ class World:
             "recovery": "with the refresh" if self.is_recovered_at_once else "after the refresh",
             "absent segments": "eof" if self.is_absence_eof else "an error",
             "retention": "oldest first" if self.is_retention_orderly else "newest first",
-            "writers": "one, whose acts are one step each",
+            "writers": "one, whose actions are one step each",
         }
 
 

@@ -69,7 +69,9 @@ from malachi_model.spec.vocabulary import Offset, Page, Placement, Range, RangeI
 
 
 def each_record_of_a_batch_is_in_one_part(_truth: Truth, call: Call) -> str | None:
-    """[TGT-61] Each record is in exactly one part, with the others of its key and in order."""
+    """[TGT-61] The reply to a produce puts each record in exactly one part. Records with the same
+    key are in the same part, in their original order.
+    """
     if not isinstance(call.operation, Produce) or not isinstance(call.result, Parts):
         return None
     batch, name = call.operation.records, request_name(call.request)
@@ -84,7 +86,9 @@ def each_record_of_a_batch_is_in_one_part(_truth: Truth, call: Call) -> str | No
 
 
 def a_producer_is_told_where_its_records_are(truth: Truth, call: Call) -> str | None:
-    """[TGT-38] Acknowledged records are where their producer is told, in their keys' range."""
+    """[TGT-38] Acknowledged records are stored at the offsets that the producer was told, in the
+    range that owns their keys.
+    """
     for records, placed in parts_of(call):
         if isinstance(placed, Placement) and (harm := _misplaced(truth, call, records, placed)):
             return harm
@@ -109,7 +113,9 @@ def _misplaced(truth: Truth, call: Call, records: list[Record], placed: Placemen
 
 
 def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
-    """[TGT-42] A page has, in order, each record of its keys that its cursor passes, or a skip."""
+    """[TGT-42] When a page moves the cursor past a record with one of the consumer's keys, the page
+    either delivers that record in order or reports it as skipped.
+    """
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return None
@@ -139,7 +145,9 @@ def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
 
 
 def no_cursor_leaves_a_range_that_takes_records(truth: Truth, call: Call) -> str | None:
-    """[TGT-41] A cursor leaves an ancestor only after its last seal, and never the range itself."""
+    """[TGT-41] A cursor moves on from an ancestor only after the ancestor's last segment is sealed.
+    It never moves on from the range that the consumer asked for.
+    """
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return None
@@ -151,7 +159,7 @@ def no_cursor_leaves_a_range_that_takes_records(truth: Truth, call: Call) -> str
 
 
 def no_loss_is_told_that_did_not_happen(truth: Truth, call: Call) -> str | None:
-    """[TGT-40] A skip names only offsets that have expired."""
+    """[TGT-40] A page reports offsets as skipped only if they have really expired."""
     for skip in call.result.skips if isinstance(call.result, Page) else ():
         count = skip.offsets or 0
         if count < 1 or skip.from_offset + count > truth.log(skip.source_range_id).start:
@@ -160,7 +168,9 @@ def no_loss_is_told_that_did_not_happen(truth: Truth, call: Call) -> str | None:
 
 
 def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) -> str | None:
-    """[TGT-15] A page is empty only at the end of all that was acknowledged, served or sealed."""
+    """[TGT-15] A consumer gets an empty page only if its cursor is past every record that was
+    acknowledged, served or sealed.
+    """
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page) or page.records:
         return None
@@ -179,7 +189,9 @@ def _end_before(truth: Truth, call: Call, range_id: RangeId) -> int:
 
 
 def a_cursor_beyond_the_end_is_refused(truth: Truth, call: Call) -> str | None:
-    """[TGT-62] A consume and a commit refuse a cursor beyond the end, and no other."""
+    """[TGT-62] A consume or a commit is refused because of its cursor exactly when the cursor lies
+    beyond the end of the range.
+    """
     operation = call.operation
     if not isinstance(operation, Consume | Commit) or _is_wrong(truth, operation):
         return None
@@ -198,7 +210,9 @@ def a_cursor_beyond_the_end_is_refused(truth: Truth, call: Call) -> str | None:
 
 
 def a_last_page_ends_a_retired_range(truth: Truth, call: Call) -> str | None:
-    """[TGT-63] Just the end of a retired range is a last page. It says where each key goes on."""
+    """[TGT-63] A consumer gets a last page at the end of a retired range, and nowhere else. The
+    last page names the range in which each key continues.
+    """
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return None
@@ -242,7 +256,7 @@ def _misleading(
 
 
 def no_consumer_gets_more_than_it_asked_for(_truth: Truth, call: Call) -> str | None:
-    """[TGT-15] A page has at most as many records as were asked for."""
+    """[TGT-15] A page has at most as many records as the consumer asked for."""
     consume, page = call.operation, call.result
     if isinstance(consume, Consume) and isinstance(page, Page):
         is_too_long = len(page.records) > consume.max_records
@@ -251,7 +265,9 @@ def no_consumer_gets_more_than_it_asked_for(_truth: Truth, call: Call) -> str | 
 
 
 def a_wrong_request_is_refused(truth: Truth, call: Call) -> str | None:
-    """[TGT-36] A request is refused for its arguments if they are wrong, and only then."""
+    """[TGT-36] A request is refused because of its arguments exactly when those arguments are
+    invalid.
+    """
     if isinstance(call.result, Unavailable) or _is_about_the_cursor(truth, call):
         return None
     if isinstance(call.result, InvalidArgument | NoVnode) == _is_wrong(truth, call.operation):
@@ -281,7 +297,9 @@ def _is_wrong(truth: Truth, operation: Operation) -> bool:
 
 
 def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | None:
-    """[TGT-37] What a client is told of topics, positions and brokers was so during its request."""
+    """[TGT-37] Whatever a reply says about topics, positions or brokers was true at some moment
+    between the request and the reply.
+    """
     if isinstance(call.result, Unavailable) or _is_wrong(truth, call.operation):
         return None
     if isinstance(call.operation, AddVnode):
@@ -376,7 +394,9 @@ def _has_succeeded(truth: Truth, call: Call) -> bool:
 
 
 def a_refused_request_has_no_effect(truth: Truth, call: Call) -> str | None:
-    """[TGT-37] What is refused for certain has stored no record, and changed no topic or broker."""
+    """[TGT-37] A request that was definitely refused has stored no record, and has changed no topic
+    or broker.
+    """
     keys = refused_keys(call)
     is_stored = bool(keys and with_keys(in_log(truth, call), keys))
     if is_stored or (is_refused(call.result) and _has_changed_something(truth, call)):
@@ -394,7 +414,9 @@ def _has_changed_something(truth: Truth, call: Call) -> bool:
 
 
 def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> str | None:
-    """[TGT-31, TGT-44] A roll or a command is confirmed only when the heads it ends are sealed."""
+    """[TGT-31, TGT-44] A roll, or a command that ends active segments, is confirmed only after
+    those segments are sealed.
+    """
     if isinstance(call.result, Refusal):
         return None
     heads = []
@@ -409,7 +431,8 @@ def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> st
         if head is not None and truth.log(head.id.range_id).head == head:
             name = range_name(head.id.range_id)
             return (
-                f"{request_name(call.request)} is confirmed, and the head of {name} is not sealed"
+                f"{request_name(call.request)} is confirmed, but the active segment of {name} is"
+                " not sealed"
             )
     return None
 

@@ -11,14 +11,18 @@ from malachi_model.reference.target.values import Segment
 
 
 def no_acknowledged_record_is_lost(truth: Truth, segment: Segment) -> str | None:
-    """[TGT-8] An acknowledged or served record is on a majority of its disks; lost ones count."""
+    """[TGT-8] Every record that was acknowledged or served has been stored by a majority of its
+    segment's replicas. A copy that a fault has since destroyed still counts.
+    """
     promised = truth.promised.get(segment.id.range_id, 0)
     end = promised if segment.seal is None else min(promised, segment.seal.end)
     return _too_few_holders(truth, segment, end)
 
 
 def a_sealed_segment_is_on_a_majority(truth: Truth, segment: Segment) -> str | None:
-    """[TGT-18] A sealed segment is whole on a majority of its listed disks; lost ones count."""
+    """[TGT-18] A majority of a sealed segment's replicas has a complete copy. A copy that a fault
+    has since destroyed still counts.
+    """
     return None if segment.seal is None else _too_few_holders(truth, segment, segment.seal.end)
 
 
@@ -37,7 +41,9 @@ def _too_few_holders(truth: Truth, segment: Segment, end: int) -> str | None:
 
 
 def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> str | None:
-    """[TGT-18] A range without a head ends above each record that was acknowledged or served."""
+    """[TGT-18] When a range has no active segment, its last sealed end lies above every record that
+    was acknowledged or served.
+    """
     range_id = segment.id.range_id
     log, promised = truth.log(range_id), truth.promised.get(range_id, 0)
     if log.head is not None or promised <= log.edge:
@@ -48,7 +54,9 @@ def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> 
 
 
 def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
-    """[TGT-3] Each copy of a segment is a prefix of what was first stored in it."""
+    """[TGT-3] All copies of a segment agree: at each offset, a copy has the record that was first
+    stored there, and no copy has a gap.
+    """
     written = truth.written.get(segment.id)
     if written is None:
         return None

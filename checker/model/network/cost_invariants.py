@@ -19,7 +19,9 @@ MOST_SENDINGS = 2
 
 
 def no_short_absence_moves_a_segment(truth: Truth, run: Sequence[Played]) -> str | None:
-    """[TGT-60] Within its grace period, a broker's sound copies move only to span more domains."""
+    """[TGT-60] During a broker's grace period, its intact copies are moved away only if that
+    spreads a segment over more failure domains.
+    """
     for was, segment in _moves(truth):
         history = truth.history(segment.id.range_id.topic)
         old, new = ({disk.broker for disk in each.replicas} for each in (was, segment))
@@ -64,7 +66,7 @@ def _suspicions(run: Sequence[Played], broker: Broker) -> int:
 
 
 def no_record_is_replicated_over_and_over(_truth: Truth, run: Sequence[Played]) -> str | None:
-    """[TGT-6] Between two of its ticks, a primary sends a follower each record at most twice."""
+    """[TGT-6] Between two of its ticks, a primary sends each record to each follower at most twice."""
     since_tick: defaultdict[str, Counter[object]] = defaultdict(Counter)
     for played in run:
         if isinstance(played.action, Fire):

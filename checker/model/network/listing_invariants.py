@@ -54,7 +54,9 @@ def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, L
 
 
 def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
-    """[TGT-22, TGT-29] A range's segments leave no gap and do not overlap, and no id returns."""
+    """[TGT-22, TGT-29] The segments of a range follow each other without gaps or overlaps, and no
+    id is ever used again.
+    """
     before, after = change.before.topic, change.after.topic
     for range_id, old, new in _changed_logs(before, after):
         end: int | None = new.start
@@ -77,7 +79,9 @@ def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
 
 
 def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
-    """[TGT-25] A seal never changes. It has the size of its records, and is not backdated."""
+    """[TGT-25] A seal never changes. It states the true end and size of the segment's records, and
+    its timestamp is not backdated.
+    """
     for was, segment in change.segments:
         name = segment_name(segment.id)
         if was is not None and was.seal is not None:
@@ -95,7 +99,9 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
 
 
 def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> str | None:
-    """[TGT-23] A segment has the configured number of brokers, in the domains of a hard policy."""
+    """[TGT-23] Every segment has the configured number of replicas, and they span as many failure
+    domains as a hard placement policy requires.
+    """
     settings = truth.settings
     for was, segment in change.segments:
         name, brokers = segment_name(segment.id), {disk.broker for disk in segment.replicas}
@@ -130,7 +136,9 @@ def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
 
 
 def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change) -> str | None:
-    """[TGT-22] Only an active range gets a head, and only when none of its ancestors has one."""
+    """[TGT-22] A segment is opened only in an active range, and only when no ancestor of that range
+    still has an active segment.
+    """
     topic = change.after.topic
     for was, segment in change.segments:
         if was is not None:
@@ -149,7 +157,9 @@ def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change)
 
 
 def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | None:
-    """[TGT-50] Only a sealed segment expires, and only over a limit or with its deleted topic."""
+    """[TGT-50] A segment expires only after it is sealed, and only if it exceeds a retention limit
+    or its topic was deleted.
+    """
     for segment in change.after.expired[len(change.before.expired) :]:
         history = truth.history(change.after.topic.name)
         if segment.seal is None or not any(
@@ -175,7 +185,9 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
 
 
 def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
-    """[TGT-39] Of each key in a batch, the log has all records once and in order, or none."""
+    """[TGT-39] For each key in a batch, the log contains either none of the batch's records with
+    that key, or all of them exactly once and in order.
+    """
     for was, segment in change.segments:
         if segment.seal is None or (was is not None and was.seal is not None):
             continue
@@ -196,7 +208,7 @@ def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
 
 
 def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | None:
-    """[TGT-5] A segment was below the limit of its size when it took its last batch."""
+    """[TGT-5] A segment accepts a batch only while the segment is still below its size limit."""
     for was, segment in change.segments:
         if segment.seal is not None and was is not None and was.seal is None:
             content = truth.content(segment)
@@ -208,7 +220,7 @@ def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | Non
 
 
 def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> str | None:
-    """[TGT-28] Each change of a topic is what the command of a request asks for."""
+    """[TGT-28] Every change to a topic is exactly what an operator's command asked for."""
     before, after = change.before.topic, change.after.topic
     if after.metadata == before.metadata:
         return None
@@ -226,7 +238,9 @@ def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> s
 
 
 def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> str | None:
-    """[TGT-30] A command is applied once, and never after one that came after its request ended."""
+    """[TGT-30] A command is applied at most once. It is never applied after a newer command that
+    took effect when the first command's request had already ended.
+    """
     cause = change.after.cause
     if not isinstance(cause, Operate):
         return None
@@ -249,7 +263,9 @@ def is_applied(listing: Listing, request: RequestId) -> bool:
 
 
 def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | None:
-    """[TGT-32] A position only rises, by a commit that is not refused, or goes with its topic."""
+    """[TGT-32] A consumer group's position only moves forward, and only because of a commit that
+    was not refused. It disappears only when its topic is deleted.
+    """
     before, after = change.before.positions, change.after.positions
     if after == before or (not change.after.topic.exists and after == Map()):
         return None

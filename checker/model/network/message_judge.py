@@ -37,7 +37,9 @@ from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Se
 
 
 def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | None:
-    """[TGT-8, TGT-18] A message guarantees what the table of messages says."""
+    """[TGT-8, TGT-18] Every message that a node sends satisfies the guarantee that the table of
+    messages gives for it.
+    """
     if keeps_guarantee(history, sent.id.to, sent.message):
         return None
     sentence = (sentence_of(type(sent.message)) or "").removesuffix(".")

@@ -89,7 +89,9 @@ def flaws_now(truth: Truth, losses: Losses) -> Flaws:
 
 
 def an_answer_on_health_is_true(truth: Truth, checkup: Checkup) -> str | None:
-    """[TGT-64] At a yes, all faults from before the request are healed. A no invents none."""
+    """[TGT-64] A health check reports a healthy result only if all faults from before the request
+    have been healed. An unhealthy result does not cite a fault that never happened.
+    """
     call, flaws, losses = checkup
     if not isinstance(call.result, Health):
         return None
@@ -112,7 +114,7 @@ def _unhealed(truth: Truth, flaws: Flaws, losses: Losses) -> Iterator[str]:
         for disk in segment.replicas:
             was_flawed = (disk, segment.id) in flaws.copies and disk not in losses.disks
             if was_flawed and truth.needs_healing(disk, segment):
-                yield f"{disk.broker} has no whole copy of {segment_name(segment.id)}"
+                yield f"{disk.broker} has no complete copy of {segment_name(segment.id)}"
     for disk in sorted(flaws.gone.disks):
         if truth.stores[disk.broker].disk == disk and disk.broker not in truth.retired:
             yield f"{disk.broker} is dead and not retired"
@@ -135,13 +137,17 @@ def _is_invented(truth: Truth, losses: Losses, obstacle: Obstacle) -> bool:
 
 
 def no_lost_disk_is_listed_after_a_yes(_truth: Truth, relisting: Relisting) -> str | None:
-    """[TGT-64] After a yes of health, no disk is listed that was lost or retired before it."""
+    """[TGT-64] After a healthy result, no replica set contains a disk that was lost or retired
+    before that result.
+    """
     listed = relisting.gone.listed_in(relisting.segment)
     return None if listed is None else f"{listed}, after health has said that healing has finished"
 
 
 def no_needed_copy_is_removed(truth: Truth, removal: Removal) -> str | None:
-    """[TGT-51] A removal leaves a majority of whole copies; those lost since its move count."""
+    """[TGT-51] When a store deletes a copy, a majority of complete copies remains. Copies that
+    faults have destroyed since the store left the replica set still count.
+    """
     disk, segment, losses = removal
     forms = truth.forms_of(segment.id)
     last_listed = max((form.moves for form in forms if disk in form.replicas), default=-1)
@@ -152,12 +158,14 @@ def no_needed_copy_is_removed(truth: Truth, removal: Removal) -> str | None:
     if len((holders | lost_since) - {disk}) >= losses.majority:
         return None
     others = " and ".join(sorted(each.broker for each in holders))
-    left = f"is now whole only at {others}" if holders else "is now whole nowhere"
+    left = f"is now complete only at {others}" if holders else "now has no complete copy"
     return f"{disk.broker} removes its copy of {segment_name(segment.id)}, which {left}"
 
 
 def the_brokers_change_only_as_an_operator_asked(truth: Truth, before: Membership) -> str | None:
-    """[TGT-58] A broker joins or retires once, on a request that is not refused. Enough stay."""
+    """[TGT-58] A broker joins or retires at most once, and only because of a request that was not
+    refused. At least as many brokers remain as a segment has replicas.
+    """
     old, new = changes_in(before), changes_in(truth.memberships[-1])
     if not old <= new:
         return "a change of the brokers is undone"
@@ -168,7 +176,7 @@ def the_brokers_change_only_as_an_operator_asked(truth: Truth, before: Membershi
         if isinstance(change, AddBroker) and change.disk.broker in truth.members(before):
             return f"{change.disk.broker} joins a second time"
     if len(truth.in_service()) < truth.settings.replicas:
-        return "fewer brokers are left in service than a segment has replicas"
+        return "fewer brokers remain than a segment has replicas"
     return None
 
 

@@ -22,7 +22,7 @@ PLAYED = "steps played"
 """The only variable of a model that has one run."""
 THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
 """The remark of a counterexample that leads to a dead end."""
-IN_RUNS_ONLY = "This invariant is judged in some runs of the scope, and not in each state."
+IN_RUNS_ONLY = "This invariant is checked in a sample of the scope's runs, not in every state."
 """The remark of a counterexample that only the judge of the random runs can see."""
 
 

@@ -47,7 +47,9 @@ class Starved(NamedTuple):
 
 
 def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None:
-    """[TGT-45] A request is answered, not with "unavailable", and gets a place if there is one."""
+    """[TGT-45] Every request gets a reply other than "unavailable". A request is refused for lack
+    of failure domains only if there really are too few.
+    """
     call, live = answered
     name = request_name(call.request)
     if call.result is None:
@@ -66,7 +68,9 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
 
 
 def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | None:
-    """[TGT-42] On links of limited capacity, a consumer that tries again gets its next page."""
+    """[TGT-42] A consumer that keeps retrying gets its next page, even over links of limited
+    capacity.
+    """
     call, capacity = starved
     if call.result is not None and not isinstance(call.result, Unavailable):
         return None
@@ -75,7 +79,9 @@ def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | No
 
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-49] Given a broker for it, each copy is sound, whole, and where the policy wants it."""
+    """[TGT-49] Every copy ends up intact, complete and placed as the topic's policy requires,
+    provided that a suitable broker is available.
+    """
     serving = backlog.live & truth.in_service()
     for segment in _listed(truth, backlog):
         name = segment_name(segment.id)
@@ -86,12 +92,14 @@ def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
                 return f"{disk.broker} still has a short copy of {name}"
         for old, spare in _better_places(truth, segment, serving):
             if old not in truth.retired:
-                return f"{name} still lists {old}, though {spare} is a better place"
+                return f"{name} still lists {old}, though {spare} would be a better choice"
     return None
 
 
 def a_retired_broker_is_drained(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-58] No segment lists a retired broker, if a live one in service may take its place."""
+    """[TGT-58] A retired broker is removed from every replica set, provided that a live broker that
+    is not retired can replace it.
+    """
     if not truth.retired:
         return None
     for segment in _listed(truth, backlog):
@@ -118,7 +126,9 @@ def _better_places(
 
 
 def each_copy_of_a_head_catches_up(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-52, TGT-47] No head stays open while a live replica lacks an acknowledged record."""
+    """[TGT-52, TGT-47] If a live replica of an active segment lacks an acknowledged record, then
+    either the replica catches up or the segment is sealed.
+    """
     for head in _listed(truth, backlog):
         if head.seal is not None:
             continue
@@ -131,7 +141,9 @@ def each_copy_of_a_head_catches_up(truth: Truth, backlog: Backlog) -> str | None
 
 
 def health_says_yes_once_all_is_healed(truth: Truth, answered: Answered) -> str | None:
-    """[TGT-64] Once all copies are healed and the dead brokers are retired, health says yes."""
+    """[TGT-64] Once all copies are healed and all dead brokers are retired, a health check reports
+    a healthy result.
+    """
     call, live = answered
     if not isinstance(call.result, Health) or call.result.is_healed or not is_healed(truth, live):
         return None
@@ -153,13 +165,15 @@ def _is_sound(truth: Truth, segment: Segment, brokers: frozenset[Broker]) -> boo
 
 
 def every_head_is_closed_in_time(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-47] No head stays open that is full or old, has a dead primary, or a retired range."""
+    """[TGT-47] An active segment gets sealed if it is full or old, if its primary is dead, or if
+    its range is retired.
+    """
     for segment in _listed(truth, backlog):
         if segment.seal is None and (
             _is_due_to_roll(truth, segment, backlog.now)
             or segment.primary.broker not in backlog.live
         ):
-            return f"{segment_name(segment.id)} is still a head"
+            return f"{segment_name(segment.id)} is still active"
     return None
 
 
@@ -174,7 +188,9 @@ def _is_due_to_roll(truth: Truth, head: Segment, now: int) -> bool:
 
 
 def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-50] No range begins with a sealed segment over a limit, or of a deleted topic."""
+    """[TGT-50] The oldest sealed segment of a range expires if it exceeds a retention limit or if
+    its topic was deleted.
+    """
     for segment in _listed(truth, backlog):
         range_id = segment.id.range_id
         topic, segments = truth.topic(range_id.topic), truth.log(range_id).segments
@@ -193,7 +209,9 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
 
 
 def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
-    """[TGT-51] No live broker keeps records that have expired, or have moved and are healed."""
+    """[TGT-51] A live broker deletes its copy of a segment that has expired, or that has moved to
+    other brokers and is fully healed there.
+    """
     for broker in sorted(backlog.live):
         store = truth.stores[broker]
         for segment_id, copy in store.copies.items():
@@ -210,7 +228,9 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
 
 
 def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str | None:
-    """[TGT-47] Without faults, only a full, old, rolled, retired or misplaced head is sealed."""
+    """[TGT-47] In a run without faults, a segment is sealed only if it is full, old or misplaced,
+    if its range is retired, or if a client asked for a roll.
+    """
     if segment.seal is None or _is_due_to_roll(truth, segment, segment.seal.sealed_at):
         return None
     range_id = segment.id.range_id

@@ -16,11 +16,11 @@ ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     **INVARIANTS,
     each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
 }
-CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)")
+CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)", re.DOTALL)
 
 
 class Statement(NamedTuple):
-    """What a docstring says in its first line."""
+    """What a docstring says in its first paragraph."""
 
     clause: str
     """The first clause that it cites."""
@@ -28,9 +28,11 @@ class Statement(NamedTuple):
 
 
 def statement_in(function: Callable[..., object]) -> Statement:
-    """Return the first line of a function's docstring, which begins with its clauses."""
+    """Return the first paragraph of a function's docstring, which begins with its clauses."""
     found = CITING.match(function.__doc__ or "")
-    return Statement("", function.__doc__ or "") if found is None else Statement(*found.groups())
+    if found is None:
+        return Statement("", function.__doc__ or "")
+    return Statement(found[1], " ".join(found[2].partition("\n\n")[0].split()))
 
 
 def invariant_named(name: str) -> Callable[..., str | None]:

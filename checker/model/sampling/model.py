@@ -56,4 +56,4 @@ def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
             replicas = listed[segment_id].replica_set
             if 2 * sum((segment_id, each) in damaged for each in replicas) > len(replicas):
                 said = f"{line!r} damages most copies of {segment_name(segment_id)}"
-                yield line, f"{said}, so no service is promised: set more `replicas`"
+                yield line, f"{said}, so liveness is not required: set more `replicas`"

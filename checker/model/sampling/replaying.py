@@ -80,8 +80,8 @@ def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
 @cache
 def _warn_once() -> None:
     complain(
-        "the recorded rules cannot play some runs. There, a violation counts as known if the"
-        " repair of its hole ends it. `check --record` records the rules anew."
+        "some runs cannot be replayed on the recorded rules. In those runs, a violation counts as"
+        " a known bug if that bug's repair removes it. `check --record` records the rules again."
     )
 
 

@@ -144,7 +144,7 @@ def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
         return
     for task, possible in unreachable_faults(world.script or Script(), world.faults, rules).items():
         listed = ", ".join(map(repr, sorted(possible))) or "no fault"
-        said = f"{task.words!r} happens in no run: this act can meet {listed}"
+        said = f"{task.words!r} happens in no run: this action can meet {listed}"
         raise error_at(name, task.fault, said)
 
 

@@ -158,7 +158,10 @@ def added_harm(scope: Scope, report: Report) -> Iterator[str]:
         return
     holes = dict(report.known)
     for hole, before in risen_holes(scope, report).items():
-        yield f"the hole {hole} excuses {counted(holes[hole], 'violation')} (on record: {before:,})"
+        yield (
+            f"the known bug {hole} accounts for {counted(holes[hole], 'violation')} (recorded:"
+            f" {before:,})"
+        )
     for law in report.laws:
         known = old[law.name].findings if law.name in old else law.but_for
         for finding in (each for each in law.but_for if each not in known and each not in holes):
@@ -173,7 +176,7 @@ def _lost_coverage(
         if name.startswith(HOLE):
             yield from () if name in new else [(name, f"{name} no longer shows")]
         elif name not in new or new[name].judged == "0" != was.judged:
-            yield name, f"{name} is no longer judged"
+            yield name, f"{name} is no longer checked"
         elif new[name].met == "0" != was.met:
             yield name, f"the precondition of {name} is no longer met"
 

@@ -56,7 +56,7 @@ def try_runs_of(scope: Scope) -> Trial:
         if run is None:
             is_complete = False
         elif shrunk := _shrunk_if_wrongly_excused(run, parsed.repairs):
-            about = f"a run of {scope.name} that no known hole explains, shrunk"
+            about = f"a run of {scope.name} that no known bug explains, shrunk"
             found = scope_with(naming.name_of_run(shrunk, parsed.repairs), about)
             assert found is not None, "the name of a run can be read"
             return Trial(found)

@@ -89,7 +89,10 @@ def _settings_in(entries: Mapping[str, Table]) -> dict[str, World | Bounds]:
 def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
     """Yield (offending word, reason) for the mistakes in an entry. Only the first is reliable."""
     if not isinstance(entry, dict):
-        yield "", "a table such as [mine.world] is due; to run a case, use `malachi-model judge`"
+        yield (
+            "",
+            "a table such as [mine.world] is missing; to run a case, use `malachi-model judge`",
+        )
         return
     yield from mistakes_in(entry)
     for key in (each for each in entry if each not in OWN_KEYS):
@@ -104,7 +107,7 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
         from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
 
         if "network" in entry:
-            yield "findings", "the target protocol has no known findings: take out `findings`"
+            yield "findings", "the target protocol has no known bugs: take out `findings`"
         known = [each.name for each in (CAUSES if "script" in entry["world"] else FINDINGS)]
         for each in entry["findings"]:
             if each not in known:

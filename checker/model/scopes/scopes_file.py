@@ -360,7 +360,7 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
     if script.steps and (script.first or script.acts or script.anytime or script.unreliable):
-        yield "steps", "`steps` is the whole run: take out all other acts, and `unreliable`"
+        yield "steps", "`steps` is the entire run: take out all other actions, and `unreliable`"
     yield from (
         _open_script_mistakes(script) if script.is_open else _fixed_script_mistakes(script, faults)
     )
@@ -378,11 +378,11 @@ def _fixed_script_mistakes(script: Script, faults: int | None) -> Iterator[tuple
     if script.anytime:
         yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
     if faults and not (script.unreliable and any(script.together)):
-        yield "faults", "no fault can happen: that takes `unreliable`, and acts in `together`"
+        yield "faults", "no fault can happen: that takes `unreliable`, and actions in `together`"
     if script.unreliable and faults is None:
         yield "unreliable", "no fault can happen: say how many may, as in `world.faults = 1`"
     if not (script.first or any(script.together) or script.last):
-        yield "last", "nothing happens: put an act into `first`, `together` or `last`"
+        yield "last", "nothing happens: put an action into `first`, `together` or `last`"
 
 
 def _out_of_bounds(key: str, value: object, least: int, most: int) -> Iterator[tuple[str, str]]:

@@ -6,11 +6,11 @@ from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 
-IN_THE_END = "what it comes to in the end is judged on the graph of its plain states"
+IN_THE_END = "its liveness goals are checked on the graph of its explicit states"
 REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
     (
         lambda world: world.has_consumer,
-        "its pages are made of single records; `malachi-model prove` judges them for all integers",
+        "its pages are made of single records; `malachi-model prove` checks them for all integers",
     ),
     (
         lambda world: world.is_calls_only,

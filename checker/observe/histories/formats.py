@@ -65,8 +65,8 @@ PACKED: Mapping[bytes, str] = {
 BINARY = "a binary file, or text that is neither UTF-8 nor UTF-16 (save it as UTF-8)"
 
 OURS: Mapping[str, str] = {
-    "malachi-trace": "a recording of a frontend: `malachi-model judge FILE` judges it",
-    "malachi-case": "a case: `malachi-model judge FILE` judges it",
+    "malachi-trace": "a recording of a frontend: `malachi-model judge FILE` checks it",
+    "malachi-case": "a case: `malachi-model judge FILE` checks it",
 }
 """Describes this project's formats that are not histories, for error messages.
 
@@ -212,8 +212,8 @@ def judge_native(source: HistoryFile) -> HistoryVerdict:
     """Judge a history file. Raises HistoryError unless it is valid and in our own format."""
     if detect_format(source) is not Kind.NATIVE:
         raise HistoryError(
-            f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
-            "events: judge it with `malachi-model judge FILE`"
+            f"{source.name} is a history of another tool, and only {FORMAT} can be traced to"
+            " events: check it with `malachi-model judge FILE`"
         )
     return judge_history(read_events(source))
 
@@ -241,8 +241,8 @@ def judge_files(
     if len(sources) > 1:
         said = "is no log" if source.read_head().strip() else "is empty, and no log"
         raise HistoryError(
-            f"{source.name} {said} of Kafka's verifiable tools: "
-            "only their logs are read together, and any other history is judged alone"
+            f"{source.name} {said} of Kafka's verifiable tools: only their logs are read together,"
+            " and any other history is checked alone"
         )
     if kind is Kind.NATIVE:
         if is_complete:

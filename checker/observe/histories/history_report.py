@@ -16,7 +16,7 @@ RESULTS = {
     Exit.BROKEN: "anomalies",
     Exit.USAGE: "cut off",
     Exit.UNDETERMINED: "undecided",
-    Exit.NOTHING: "nothing to judge",
+    Exit.NOTHING: "nothing to check",
 }
 
 
@@ -79,12 +79,12 @@ def summary_lines(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
     for count, noun, what in (
         (verdict.skipped, "record", "in reported skips"),
         (verdict.earlier, "record", "from before the history left out"),
-        (verdict.unplaced, "reading", "from a cursor whose place is not known"),
+        (verdict.unplaced, "reading", "from a cursor whose position is not known"),
         (verdict.faults, "fault", "noted"),
     ):
         if count:
             parts.append(f"{counted(count, noun)} {what}")
-    yield "judged: " + "; ".join(parts)
+    yield "checked: " + "; ".join(parts)
 
 
 def format_counts(counts: Counter[Kind]) -> str:

@@ -184,8 +184,8 @@ class Logs:
         if unclear:
             more = f" (and {len(unclear) - 1:,} more)" if len(unclear) > 1 else ""
             verdict.unclear.append(
-                f"{min(unclear)}{more}: if it had a group of its own, judge it without the other "
-                "consumers; if not, leave out --complete"
+                f"{min(unclear)}{more}: if it had a group of its own, check it without the other"
+                " consumers; if not, leave out --complete"
             )
         logs += (PartitionLog(topic, left) for topic, left in self.uncertain.items())
         offsets.judge_offsets(logs, verdict, self.consumers if is_complete else [])
@@ -314,7 +314,7 @@ class ClientLogParser:
             self._time = found["timestamp"]
         self._is_consumer |= name in CONSUMER
         if name == SHARED:
-            said = "it is the log of a share group, whose consumers are promised no order"
+            said = "it is the log of a share group, whose consumers are not guaranteed any order"
             raise self._source.error_at(line, said)
         if name in PRODUCER:
             self._record_send(line, found)

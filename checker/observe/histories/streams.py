@@ -317,7 +317,7 @@ class StreamJudge:
                 continue
             given = second.copy.record.for_report()
             how = f"is missing where {second.page.reader} is given {given}"
-            how += f" in {stream_name(second.page)}; {first.page.reader} got it in that place"
+            how += f" in {stream_name(second.page)}; {first.page.reader} got it at that position"
             how += f", on line {first.page.line}"
             self._report_anomaly("lost", first.copy.record, second.page, how, first.page.line)
             self._advise_on_loss(Missing(first.copy, second.page))

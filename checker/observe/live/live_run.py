@@ -105,7 +105,7 @@ async def log_in_and_create_topic(
     """Log in and create the topic; return the generation and a client. Raises CommandError."""
     for each in nodes.in_use:
         await each.check_login()
-    node, doing = nodes.in_use[0], "say which protocol it speaks"
+    node, doing = nodes.in_use[0], "say which protocol it uses"
     try:
         generation = await detect_generation(node, recorder.topic)
         client = G3(nodes, recorder) if generation == "G3" else G1(nodes, recorder)

@@ -109,7 +109,9 @@ class Workload:
         ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
         if others := errors - {NO_TOPIC}:
             said = self._masked_error(min(others))
-            self.gaps.append(f"the end is not known: a marker was not acknowledged ({said})")
+            self.gaps.append(
+                f"the end is not known: an end-marker record was not acknowledged ({said})"
+            )
             return
         if errors:
             self.gaps.append(f"the cluster has forgotten the topic: it answers {NO_TOPIC}")

@@ -259,7 +259,7 @@ class LogFile:
             )
             self._report_flaw("wide", Exit.OK, number, said)
         if found is None and any(lines) and not raw.endswith(b"\n"):
-            said = "not judged: this line has no line end, so it may be cut off in the middle"
+            said = "not checked: this line has no line end, so it may be cut off in the middle"
             self._report_flaw("cut", Exit.UNDETERMINED, number, said)
             return []
         return lines
@@ -358,7 +358,7 @@ class LogFile:
             line = {key: each for key, each in line.items() if each is not None or key == "reply"}
         if self._numbering.names.rewrite_event(line) and not self._header.is_placement_own:
             self._header.is_placement_own = True
-            said = "the choice of replicas is not judged, as brokers are not named by strings"
+            said = "the choice of replicas is not checked, as brokers are not named by strings"
             self._report_flaw("placement", Exit.OK, number, said)
         node, time, unit = line.get("node"), line.get("time"), self._header.time_unit
         if type(node) is not str or type(line.get("n", 0)) is not int:

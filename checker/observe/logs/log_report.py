@@ -284,8 +284,8 @@ class LogReport:
             yield from each.report_lines("harm")
         if self.harm and not self.impossible:
             yield (
-                "No judged event is impossible. The documented protocol can do such harm by"
-                " itself: see `malachi-model findings`."
+                "The protocol allows every event that was checked. The documented protocol has"
+                " known bugs that cause such harm: see `malachi-model findings`."
             )
         for first, times, _ in sorted(self.variations.values()):
             more = f" (and {times - 1:,} more)" if times > 1 else ""
@@ -302,7 +302,7 @@ class LogReport:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
         if self.events and not self.impossible:
             whole = sum(not each.reason for each in self.coverage())
-            said += f"; {whole} of {len(LAWS)} checks judged whole"
+            said += f"; {whole} of {len(LAWS)} checks complete"
         yield said
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
@@ -317,11 +317,11 @@ class LogReport:
         for law, judged, total, reason in partial:
             share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
             share = f"only the {total:,} logged" if 0 < total == judged else share
-            yield f"  {law:<11} {share} judged: {reason}"
+            yield f"  {law:<11} {share} checked: {reason}"
         if idle := [each.law for each in shares if each.reason == IDLE]:
             yield f"No event puts these checks to the test: {', '.join(idle)}"
         if others := [each.law for each in self.coverage() if each.reason and each not in shares]:
-            yield f"Not required, and not judged whole: {', '.join(others)}"
+            yield f"Not required, and not completely checked: {', '.join(others)}"
 
     def as_json(self) -> dict[str, object]:
         """Return the report as a JSON object: violations, allowed differences and coverage."""

@@ -222,7 +222,7 @@ def allowed_variations(op: str) -> str:
     """Return a phrase naming the freedoms and remedies that let a call vary from the reference."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     findings = sorted({name for each in remedied_calls().get(op, ()) for name in each.findings})
-    named = ("the freedom", freedoms), ("the remedy of", findings)
+    named = ("the freedom", freedoms), ("the experimental fix for", findings)
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 

@@ -28,8 +28,8 @@ class RepairCoverage(NamedTuple):
         """Yield a line of the text report for each group that has a repair."""
         for names, heading in (
             (self.checked, "Repairs that the log shows at work"),
-            (self.untested, "Repairs not checked, as no judged event depends on them"),
-            (self.uncheckable, "Repairs not checked, as the judge has no check for them"),
+            (self.untested, "Repairs not checked, because no checked event depends on them"),
+            (self.uncheckable, "Repairs not checked, because `judge` has no check for them"),
         ):
             if names:
                 yield f"{heading}: {', '.join(names)}"

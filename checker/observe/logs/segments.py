@@ -441,7 +441,7 @@ class Segments:
             return STRANGER  # a frontend may keep the replicas of a heal that was lost (HEA-2)
         for store in stores:
             if store is None:
-                return "a replica is not heard of near that place in the log"
+                return "a replica has no events near that point in the log"
             if kind not in store.last.header.kinds:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_read_past(store, claim):

@@ -45,7 +45,7 @@ def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> 
     module = hole.name.title().replace("-", "")
     origin = (
         "Written by `malachi-model findings --exunit`. Each test fails on the code we read, and"
-        " passes once the hole is closed."
+        " passes once the bug is fixed."
     )
     lines = [
         *_comment_lines(0, f"{hole.title}.", origin),

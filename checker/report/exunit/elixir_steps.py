@@ -76,7 +76,9 @@ def body_lines(run: HarmfulRun, hole: str) -> Iterator[str]:
             # Once a hole is open, a fix may refuse the first try of a produce that succeeds today.
             function = "produce" if at < first else "produce_with_retry"
             lines = [f":ok = {function}{each.removeprefix('produce')}" for each in lines]
-        yield from ("", "# The hole opens here.", *lines) if at == marked and lines else lines
+        yield from (
+            ("", "# This step triggers the bug.", *lines) if at == marked and lines else lines
+        )
     yield from _assertion_lines(run, list(_step_lines(run, len(run.moments) - 1)))
 
 

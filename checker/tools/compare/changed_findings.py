@@ -122,7 +122,7 @@ def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa:
         for each in (old.remedy, new.remedy)
     ]
     if remedies[0] != remedies[1]:
-        yield Gap("suite", title, "its remedy is declared otherwise")
+        yield Gap("suite", title, "its experimental fix is declared differently")
 
 
 def is_counterexample(trace: Trace, model: Model) -> bool:

@@ -219,7 +219,7 @@ class Suites:
         """
         found = first_divergence(own[0], own[1])
         if found is None or ValueComparer().diff(scenarios[0].steps, scenarios[1].steps):
-            return Comparison(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
+            return Comparison(gaps=[Gap("suite", name, "the versions run or check it differently")])
         calls = []
         for suite in self.suites:
             with record_calls(suite.version) as made:

@@ -101,7 +101,7 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
         laws = {law.name for law in scope_cases.all_laws_as_broken(own)} - {
             law.name for law in scope_cases.all_laws_as_broken(other)
         }
-        yield from (Gap("law", law, f"judged in some scopes by {only}") for law in sorted(laws))
+        yield from (Gap("law", law, f"checked in some scopes by {only}") for law in sorted(laws))
         if fair := sorted(own.fair - other.fair):
             yield Gap("scope", name, f"{only} is fair to {', '.join(fair)}")
 

@@ -191,7 +191,7 @@ def load_suites(pair: Pair, selection: CompareSelection, result: Comparison) -> 
     for version in pair:
         broker = broker_factory(version)
         if broker is None:
-            result.gaps.append(Gap("scenario", "all", f"no broker plays {version.name}"))
+            result.gaps.append(Gap("scenario", "all", f"no frontend can be run for {version.name}"))
             return None
         found.append(Suite(version, broker, selection.scenarios))
     suites = Suites(pair, found)

@@ -37,9 +37,10 @@ SUBJECTS: Mapping[results.Subject, str] = {
     "scope": "Scopes:",
     "finding": "Findings:",
     "scenario": "Scenarios:",
-    "law": "What invariants demand, and where (the commands check and defects judge that):",
+    "law": "What the invariants require, and where (use `check` and `defects` to test these"
+    " changes):",
     "suite": "What the conformance suite accepts from brokers other than these two:",
-    "clause": "The text of clauses:",
+    "clause": "The text of the rules:",
 }
 ALLOWED = ("no longer allowed", "newly allowed")
 Block = tuple[Literal["heading", "line", "list", "run"], Sequence[str]]
@@ -113,7 +114,7 @@ class ComparisonReport:
             laws = (law for _, each in group for law in each.broken)
             broken = (self.invariant_clauses[x] for x in laws if x in self.invariant_clauses)
             clauses = dict.fromkeys((*cited, *broken))
-            yield "heading", [", ".join(clauses) or "Without a clause"]
+            yield "heading", [", ".join(clauses) or "Without a rule"]
             known = [each for each in clauses if each in self.sentences]
             yield "list", self._abridged([f"{each}: {self.sentences[each]}" for each in known])
             for number, each in group:
@@ -126,7 +127,7 @@ class ComparisonReport:
             rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
             yield "list", self._abridged(rows)
         if result.changed_findings:
-            yield "heading", ["Findings that open or close"]
+            yield "heading", ["Known counterexamples that appear or disappear"]
             yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_findings]
         if result.gaps:
             yield "heading", ["Not compared"]
@@ -141,7 +142,10 @@ class ComparisonReport:
         if self.is_identical:
             yield f"Nothing changed {between}: spec, reference and checker have the same files."
             return
-        counts = ((result.differences, "difference"), (result.changed_findings, "changed finding"))
+        counts = (
+            (result.differences, "difference"),
+            (result.changed_findings, "changed counterexample"),
+        )
         found = ", ".join(counted(len(some), noun) for some, noun in counts if some)
         yield {
             "same": f"No behaviour changed within these scopes {between}.",
@@ -156,14 +160,14 @@ class ComparisonReport:
                 said = f"{counted(len(failing), 'scenario')} of the {suite} suite"
                 yield f"A frontend that behaves like the {broker} version fails {said}."
         if result.differences and result.scenarios and not result.verdicts:
-            yield "No scenario that was played changes its verdict."
+            yield "No scenario that was run changes its verdict."
         names = [each.name for each in result.scopes]
         listed = f"{', '.join(names)}; " if names and (len(names) <= FEW or self.is_verbose) else ""
         states = counted(sum(each.states for each in result.scopes), "state")
         yield (
             f"Compared: {counted(len(names), 'scope')} ({listed}{states}),"
             f" {counted(len(result.scenarios), 'scenario')},"
-            f" {counted(len(result.findings), 'finding')}."
+            f" {counted(len(result.findings), 'counterexample')}."
         )
         if result.functions:
             many = len(result.functions) > FUNCTIONS

@@ -291,12 +291,15 @@ def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
     finding = version["finding_named"](name)
     if finding is None:
         raise CommandError(
-            f"there is no version {name!r}: name a commit (a shallow clone may need `git fetch`), a"
-            " folder that holds spec, reference and checker, a defect (D02) or a finding (F1)"
+            f"there is no version {name!r}: name a commit (a shallow clone may need `git fetch`),"
+            " a folder that holds spec, reference and checker, a defect (D02) or a counterexample"
+            " (F1)"
         )
     if finding.remedy is None:
         raise CommandError(f"no rule is known that closes {finding.name}")
-    return replace(version, name=f"the remedy of {finding.name}", finding=finding, is_remedied=True)
+    return replace(
+        version, name=f"the experimental fix for {finding.name}", finding=finding, is_remedied=True
+    )
 
 
 def as_baseline(version: SpecVersion, other: SpecVersion) -> SpecVersion:
@@ -362,5 +365,7 @@ def open_versions(
         if old is None:
             before, after = versions[0], replace(after, name="the same with repairs")
         if repairs and (before.is_remedied or after.is_remedied):
-            raise CommandError("a remedy is for the documented protocol: leave out the repairs")
+            raise CommandError(
+                "an experimental fix applies only to the documented protocol: leave out the repairs"
+            )
         yield Pair(as_baseline(before, after), as_baseline(after, before), sources)

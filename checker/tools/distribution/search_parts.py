@@ -126,7 +126,7 @@ def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
         labels = [each.label for each in outcomes]
         if move.label not in labels:
             raise InternalError(
-                f"{whole.name}: a worker reported a step that the whole model lacks: {move.label}"
+                f"{whole.name}: a worker reported a step that the full model lacks: {move.label}"
             )
         number = labels.index(move.label)
         found.append((places[move.step], number))

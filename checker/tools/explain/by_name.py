@@ -68,10 +68,10 @@ def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
     if law.name in HARMS and not defects:
         defects = list(witness_defects(law.name))
     breakers = defects + [each for each in FINDINGS if each.law == law.name]
-    searched = format_scopes(law.scopes) or "findings alone"
+    searched = format_scopes(law.scopes) or "counterexamples only"
     facts = [*precondition_facts(law), ("searched in", searched)]
     facts += [proof_fact(law.name)]
-    facts += [("broken by", explanations.heading_of(each.name, each.title)) for each in breakers]
+    facts += [("violated by", explanations.heading_of(each.name, each.title)) for each in breakers]
     return explanations.Explanation(
         kind="law",
         name=law.name,

@@ -54,8 +54,10 @@ Facts = Iterator[tuple[str, str]]
 REMEDY = "-remedy"
 WALK = re.compile(rf"walk-({'|'.join(PROFILES)}|mixed)-(\d{{1,9}})")
 LOCAL = re.compile(rf"local-({'|'.join(SOURCES)})(-\d{{1,9}}){{1,2}}")
+KINDS_IN_TEXT = {"clause": "rule", "hole": "design flaw", "remedy": "experimental fix"}
+"""The kinds that text shows under another name than JSON, where the names are fixed."""
 COMPARED = {
-    "L0": "The adapter speaks the wire protocol without an error.",
+    "L0": "The adapter uses the wire protocol without an error.",
     "L1": "Each call has the right reply.",
     "L2": "Each call has the right reply, and sends the right commands and reads.",
     "L3": "Each call has the right reply, sends the right requests, and leaves the right state.",
@@ -73,7 +75,7 @@ class IdEntry:
     @property
     def heading(self) -> str:
         """The heading of the description: the id, and its kind."""
-        return f"{self.name} ({self.kind})"
+        return f"{self.name} ({KINDS_IN_TEXT.get(self.kind, self.kind)})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +100,8 @@ class Catalogue:
 
 
 def clause_sentences(ids: Iterable[str]) -> Facts:
-    """Yield the pair ("clause", id and sentence) for each clause id."""
-    return (("clause", f"{each}: {sentence_of(each)}") for each in ids)
+    """Yield the pair ("rule", id and sentence) for each clause id."""
+    return (("rule", f"{each}: {sentence_of(each)}") for each in ids)
 
 
 def clause_titles(found: Iterable[Clause]) -> Facts:
@@ -115,7 +117,7 @@ def describe_clause(name: str) -> Facts:
     yield from (("property", f"{each}: {properties()[each]}") for each in clause.properties)
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
     judges = target_invariants_of(name) if clause.chapter == TARGET else invariants_of_clause(name)
-    yield "invariants", ", ".join(judges) or "none; tests check this clause"
+    yield "invariants", ", ".join(judges) or "none; tests check this rule"
     yield "more", f"malachi-model spec {clause.page}"
 
 
@@ -163,7 +165,7 @@ def describe_hole(name: str) -> Facts:
     """Describe a hole of the protocol with its findings, or another bug of Malachi."""
     subject = SUBJECTS[name]
     lines = finding_lines(subject)
-    yield "the hole" if lines else "the bug", subject.title
+    yield "the bug", subject.title
     yield from ((what[0].lower() + what[1:], said) for what, said in facts_of(subject).items())
     yield from lines.items()
     yield from (("shortest run", f"malachi-model explain {each}") for each in list(lines)[:1])
@@ -176,7 +178,7 @@ def describe_repair(name: str) -> Facts:
     yield "needs", ", ".join(repairs_needed_by(name))
     if name in STEPS:
         yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
-    yield from (("closes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
+    yield from (("fixes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
     yield "try it", f"malachi-model check --repairs {name}"
 
 
@@ -184,9 +186,12 @@ def describe_remedy(name: str) -> Facts:
     """Describe the remedy of a finding."""
     finding = next(each for each in FINDINGS if each.name + REMEDY == name)
     assert finding.remedy is not None
-    yield "finding", f"{finding.name} {finding.title}: {finding.meaning}"
+    yield "counterexample", f"{finding.name} {finding.title}: {finding.meaning}"
     yield from remedy_facts(finding.remedy)
-    yield "caution", "A remedy is an experiment, and may conflict with others. Adopt the repairs."
+    yield (
+        "caution",
+        "This fix is only an experiment, and may conflict with others. Adopt the repairs instead.",
+    )
     yield "try it", f"malachi-model findings --remedies {finding.name}"
 
 
@@ -199,7 +204,7 @@ def describe_assumption(name: str) -> Facts:
     yield "clients see", found.clients_see
     if found.in_malachi:
         yield "in Malachi", found.in_malachi
-    yield "it breaks", found.law or f"no invariant in the scope {found.scope}"
+    yield "it violates", found.law or f"no invariant in the scope {found.scope}"
     yield "search it", f"malachi-model assumptions {found.name}"
 
 
@@ -212,7 +217,7 @@ def describe_scope(name: str) -> Facts:
     if size := scope.size:
         yield "size", f"{size.states:,} states, {size.transitions:,} steps, depth {size.depth}"
     yield from (("bound", f"{bound}: {said}") for bound, said in scope.build().bounds.items())
-    yield "known findings", ", ".join(scope.findings)
+    yield "known counterexamples", ", ".join(scope.findings)
     yield "search it", scope.command
 
 
@@ -266,7 +271,7 @@ def faulty_broker_names() -> Iterator[str]:
 def describe_broker(name: str) -> Facts:
     """Describe a defective frontend, given its id or its title."""
     broker = next(it for it in FAULTY_BROKERS if name in {it.name, it.title})
-    said = broker.sentence or f"the reference itself, with its finding {broker.hole}"
+    said = broker.sentence or f"the reference itself, with its known bug {broker.hole}"
     yield "the defect", f"{broker.name} {broker.title}: {said}"
     yield "in the calls", ", ".join(broker.calls)
     served = f"malachi-model conform serve --wrong {broker.name}"
@@ -278,7 +283,7 @@ def describe_freedom(name: str) -> Facts:
     freedom = next(each for each in FREEDOMS if each.name == name)
     yield "allowed", freedom.sentence
     yield "in the calls", ", ".join(sorted(freedom.calls))
-    yield "clauses", ", ".join(freedom.clauses)
+    yield "rules", ", ".join(freedom.clauses)
 
 
 def describe_deviation(name: str) -> Facts:
@@ -341,7 +346,7 @@ def mention_catalogue(field: str) -> Catalogue:
         """Yield the clauses that mention a name, and the command that prints them."""
         found = [each for each in clauses() if name in getattr(each, field)]
         yield from clause_titles(found)
-        yield f"read {counted(len(found), 'clause')}", f"malachi-model spec {name}"
+        yield f"read {counted(len(found), 'rule')}", f"malachi-model spec {name}"
 
     kind = {"functions": "function", "commands": "control plane command", "replies": "reply"}
     return Catalogue(kind[field], names, facts)
@@ -382,12 +387,15 @@ def target_invariants_of(clause: str) -> list[str]:
 def describe_target_invariant(name: str) -> Facts:
     """Describe an invariant of the target protocol."""
     yield from docstring_facts(TARGET_INVARIANTS[name])
-    yield "judge it", "malachi-model simulate --protocol target"
+    yield "check it", "malachi-model simulate --protocol target"
 
 
 def describe_retired_invariant(name: str) -> Facts:
     """Describe an invariant of the target that an earlier release judged."""
-    yield "about", "It restated these clauses. `check` compares steps with the recorded rules."
+    yield (
+        "about",
+        "It restated these rules. `check` now compares each step with the recorded rules instead.",
+    )
     yield from clause_sentences(RETIRED_INVARIANTS[name])
     yield "check an edit", "malachi-model check --protocol target"
 

@@ -19,8 +19,8 @@ COSTS = {
     "S17": "A consumer is not told the truth about the records that it has missed.",
     "S18 S20": "A consumer takes itself for caught up while records are stored, or gets errors for"
     " a range that could be read.",
-    "S21 S22 S35 P3": "The frontend acts on a wrong view: produces go to the wrong segment, and"
-    " reads miss records.",
+    "S21 S22 S35 P3": "The frontend works from a wrong view, so produces go to the wrong segment"
+    " and reads miss records.",
     "S23 S24": "Produces and reads go to brokers that no longer hold the segment.",
     "S25 S26 S28 P1 P2 P4 P7 P10": "Produces fail or wait without need, or a segment is never"
     " closed and so never expires.",

@@ -71,8 +71,8 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
     of = f" of {', '.join(map(key_text, sorted(ranges)))}" * bool(ranges)
     return Excerpt(
         f"Log {name}",
-        f"The events{of} that lead to {goal}: {len(drawn.frames) - 1} of the {report.events:,} that"
-        " were judged. The picture shows only what the log tells.",
+        f"The events{of} that lead to {goal}: {len(drawn.frames) - 1} of the {report.events:,}"
+        " that were checked. The picture shows only what the log tells.",
         drawn.frames,
         drawn.numbers[event.place],
         word,

@@ -215,7 +215,10 @@ class Walk:
             f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
         )
         known = [e.name for e in FINDINGS if e.scope == self.subject.scope and e.name != self.rule]
-        see = f" Findings in this scope, with their own invariant or mode: {', '.join(known)}."
+        see = (
+            " Known counterexamples in this scope, which have their own invariant or mode:"
+            f" {', '.join(known)}."
+        )
         return ViolationSearch(said + see * bool(known))
 
     def _next_violation(self) -> ViolationSearch:
@@ -260,6 +263,6 @@ class Walk:
         if twins and not replays_as_trace(case, trace):
             raise ExplorerError(
                 f"step {twins[0]} has the same words as another outcome, which a case would take"
-                " in its place: keep this run as a link"
+                " instead: keep this run as a link"
             )
         return case_to_toml(replace(case, breaks=breaks))

@@ -227,7 +227,7 @@ class ClusterDrawing:
             + " (overdue)" * (now is not None and each.sent_at < now)
             for each in front.fencing.values()
         )
-        yield from fact_box("head", heads, "none")
+        yield from fact_box("writes to", heads, "none")
         yield from fact_box("counter", counters, "none")
         yield from fact_box("owes", (f"a fence of {each}" for each in owed))
         yield from fact_box("awaits", (f"the end of {each}" for each in awaited))
@@ -288,9 +288,9 @@ class ClusterDrawing:
             yield Box("nothing", text=counted(hidden, "earlier record"))
         placed: list[tuple[int, Box]] = []
         if edge is not None:
-            placed.append((edge, Box("edge", "edge", str(edge))))
+            placed.append((edge, Box("edge", "seal", str(edge))))
         if log.latch is not None:
-            placed.append((log.latch.end, Box("latch", "latch", str(log.latch.end))))
+            placed.append((log.latch.end, Box("latch", "fence", str(log.latch.end))))
         for name, range_id, cursor in self.cluster.cursors:
             source, offset = self.read_position(range_id, cursor)
             if source == segment_id.range_id and self.segment_at(source, offset) == segment_id:

@@ -102,7 +102,11 @@ def screen_of(walk: Walk) -> Screen:
     """Return the explorer's screen for the step of a run that the user is looking at."""
     subject, guide = walk.subject, guide_of(walk)
     steps = (ShownStep(walk.path[0].label), *shown_steps(walk))
-    opened = {at: f"⚠ opens the hole {it.holes[0].name}" for at, it in enumerate(steps) if it.holes}
+    opened = {
+        at: f"⚠ triggers the known bug {it.holes[0].name}"
+        for at, it in enumerate(steps)
+        if it.holes
+    }
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
@@ -138,7 +142,7 @@ def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
     """Return the screen for one event of a log; by default, the event that `judge` names."""
     if request.search or request.save or request.beside or link.beside:
         raise links.ExplorerError(
-            "a log shows one run, and only in part: it cannot be searched, played under other"
+            "a log shows one run, and only in part: it cannot be searched, replayed under other"
             " rules or saved as a case. Its link keeps it"
         )
     log = unpack_excerpt(link.log)
@@ -155,7 +159,10 @@ def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
     elif at < log.at:
         verdict, found = f"Ahead: step {log.at} {verb}", []
     elif log.word == "harm":
-        verdict = "No judged event is impossible: the protocol can do such harm by itself"
+        verdict = (
+            "The protocol allows every event that was checked, so this harm comes from a bug in"
+            " the protocol itself"
+        )
     else:
         verdict = "The log is refused"
     choices = [Choice(NEXT, label, "The log") for label in labels[at + 1 : at + 2]]
@@ -249,7 +256,7 @@ def shown_violations(path: Path, rule: str, first: str) -> Iterator[ShownViolati
                 cost = f"{cost[0].upper()}{cost[1:].removesuffix('.')}."
             case _:
                 cost = plain.cost
-        cost += f" This is the known finding {each.finding}." if each.finding else ""
+        cost += f" This is the known counterexample {each.finding}." if each.finding else ""
         yield replace(plain, cost=cost)
 
 

@@ -184,7 +184,7 @@ def rule_in_words(rule: str, scope: str = "") -> str:
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
         case Finding(name=name, remedy=remedy) if remedy is not None and rule.endswith(REMEDY):
-            return f"Remedy of {name}: {remedy.rule}"
+            return f"Experimental fix for {name}: {remedy.rule}"
         case assumptions.Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
         case None if repairs:
@@ -233,7 +233,9 @@ def catalog() -> Iterator[MenuEntry]:
         yield MenuEntry("Target lessons", name, lesson.title)
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
-    yield from (MenuEntry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
+    yield from (
+        MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning) for each in FINDINGS
+    )
     yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
     yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
 
@@ -270,7 +272,7 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
         return evidence_subject(found)
     if scope_named(name.partition(":")[0]) is None:
         names = [each.name for each in catalog()]
-        kind = "scope, lesson, bug, defect or finding"
+        kind = "scope, lesson, bug, defect or counterexample"
         raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
     return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
@@ -307,7 +309,7 @@ def bug_subject(bug: Bug) -> ExplorerSubject:
 def finding_subject(bug: Bug, finding: Finding) -> ExplorerSubject:
     """Open the run of a bug's finding under the bug's name, and say which run that is."""
     about = (
-        f"{bug.seen_as} This is the shortest run of the bug's finding {finding.name}:"
+        f"{bug.seen_as} This is the bug's shortest counterexample, {finding.name}:"
         f" {finding.meaning}."
     )
     if bug.hole:
@@ -402,8 +404,8 @@ def refuse_long_run(steps: int) -> None:
     """Raise ExplorerError if a run has too many steps to show."""
     if steps > MOST_STEPS:
         raise ExplorerError(
-            f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}:"
-            " `malachi-model judge --story` plays longer cases"
+            f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}: `malachi-model"
+            " judge --story` replays longer cases"
         )
 
 
@@ -429,7 +431,7 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
         is_round = loop is not None and loop < len(run.moves)
         how = f"The steps after step {loop} can repeat" if is_round else "It can stay like this"
         path[-1].broken += run.broken
-        path[-1].notes += (f"{how} for ever, and what is due never happens.",)
+        path[-1].notes += (f"{how} for ever, and the required progress never happens.",)
     rest = (
         outcome_id(each.step, each.outcome) if each.outcome else slug(each.step)
         for each in case.steps[len(run.moves) :]

@@ -31,7 +31,8 @@ WORDS = {
     "p1#2.3": "The part of the batch of the request p1.3 that belongs to the range r2.",
     "t/r0/s1": "The segment s1 in the range r0 of the topic t.",
     "on b1 b2 b3": "The disks that a segment lists. The first is its primary.",
-    "proposed": "The vnode has chosen these disks for a head. It opens when a majority is present.",
+    "proposed": "The vnode has chosen these disks for a new segment, which opens once a majority"
+    " of them has replied.",
     "b1#2": "A new disk of the broker b1, after it lost one.",
     "retired": "A range that takes no more records, or a broker that gets no more copies.",
     "away 1 of 2": "The broker was suspected at one tick. After two, its copies move.",

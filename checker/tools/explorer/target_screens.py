@@ -40,8 +40,8 @@ from malachi_model.checker.tools.explorer.target_walk import (
 from malachi_model.spec.premises import in_words
 
 OLD_REVISION = (
-    "This run is of revision {} of the protocol, and is played with its roles."
-    f" The clauses are quoted from revision {LATEST}."
+    "This run is of revision {} of the protocol, and is replayed with its roles."
+    f" The rules are quoted from revision {LATEST}."
 )
 MOST_HIDDEN = 300
 """Going on passes at most so many routine actions, in case the polling never comes to rest."""

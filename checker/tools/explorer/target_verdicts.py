@@ -19,12 +19,12 @@ from malachi_model.spec.vocabulary import SegmentId
 OF_COPIES = (no_acknowledged_record_is_lost, a_sealed_segment_is_on_a_majority)
 """These count a lost copy as a holder, so they pass even if no copy is left."""
 NO_PROMISES = (
-    "The promises do not hold for this run: acknowledged records may be lost, and service is not"
-    " due."
+    "The guarantees do not apply to this run: acknowledged records may be lost, and liveness is"
+    " not required."
 )
 SERVICE_NEEDS = (
-    "Service needs every vnode, a frontend, a coordinator, and a majority of each segment's copies"
-    " on running brokers."
+    "Liveness is required only with every vnode, a frontend, a coordinator, and a majority of each"
+    " segment's copies on running brokers."
 )
 
 
@@ -40,7 +40,7 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     """Return the verdict on a run, as it is after its last step."""
     player = walk.player
     if player.breaches:
-        return Verdict(f"{counted(len(player.breaches), 'invariant')} broken")
+        return Verdict(f"{counted(len(player.breaches), 'invariant')} violated")
     short = _short_of_copies(player)
     if short.keys() & player.losses.forfeited:
         headline = "More disks or copies were lost than the protocol survives"
@@ -64,7 +64,9 @@ def _verdict_on_service(walk: TargetWalk) -> Verdict:
     if stopped := " ".join(sorted(network.stopped - network.dead)):
         notes.append(f"Still stopped: {stopped}. Restart them, and end the faults again.")
     return Verdict(
-        "Service is not due, so serving and healing were not judged", tuple(notes), is_excused=True
+        "Liveness is not required here, so serving and healing were not checked",
+        tuple(notes),
+        is_excused=True,
     )
 
 
@@ -87,7 +89,7 @@ def invariant_lines(player: Player) -> Iterator[str]:
     for name, invariant in INVARIANTS.items():
         line = f"{in_words(name)} {statement_of(name).clause}"
         if invariant in SERVICE_INVARIANTS:
-            line += " (only when the faults end and service is due)"
+            line += " (only when the faults end and liveness is required)"
         elif invariant in OF_COPIES and has_lost_too_much:
-            line += " (not promised here: too many copies are lost)"
+            line += " (not guaranteed here, because too many copies are lost)"
         yield line

@@ -25,26 +25,23 @@ from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
-COMMANDS = """\
-NUMBER    take that step
-b, f      go back, go forward (an empty line does that too)
-h, g N    list the whole run, go to the state after step N
-r, r N    list the runs that you branched away from, return to one
-w, w NAME list other rules, show this run beside them; `w off` ends that
-x         go on under the rules that stand beside
-v, i      list all values of the state, list the invariants
-l         print the link to this state
-s FILE    save the run up to here as a case
-o, o NAME list what can be opened, open a name or a link
-q         quit"""
+COMMANDS = (
+    "NUMBER    take that step\nb, f      go back, go forward (an empty line does that too)\nh, g N"
+    "    list the entire run, go to the state after step N\nr, r N    list the runs that you"
+    " branched away from, return to one\nw, w NAME list other rules, show this run beside them; `w"
+    " off` ends that\nx         go on under the rules that stand beside\nv, i      list all values"
+    " of the state, list the invariants\nl         print the link to this state\ns FILE    save"
+    " the run up to here as a case\no, o NAME list what can be opened, open a name or a link\nq   "
+    "      quit"
+)
 MARKS = "In the picture * marks what the last step changed, or what differs under other rules."
 HELP = f"""\
 {COMMANDS}
-c, y      could this break? Search from here; y takes the way, or searches longer
+c, y      could this break? Search from here; y follows the run found, or searches longer
 a N       answer the question of a lesson
 {MARKS}
-[0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
-and the edge is where the control plane says that the segment ends."""
+[0: x ✓] is the acknowledged record x at offset 0. The fence is where a broker's copy was fenced, \
+and the seal is where the control plane says that the segment ends."""
 GO_ON = "n         go on: to the next task, or to the next action that is no routine polling"
 MORE = "m         list all steps that can happen next"
 LESSON_CHOICES = 4
@@ -340,4 +337,4 @@ def save_case(path: Path, text: str) -> str:
             file.write(text)
     except OSError as error:
         raise ExplorerError(f"{path} is not written ({error.strerror}): name another") from None
-    return f"Saved. `malachi-model judge` plays {path}."
+    return f"Saved. `malachi-model judge` replays {path}."

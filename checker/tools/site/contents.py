@@ -26,7 +26,7 @@ PICTURES = {
 """For some chapters, the name of the generated picture that ends the chapter."""
 EVIDENCE = {
     "results": "Results",
-    "findings": "Holes and findings",
+    "findings": "Known bugs and counterexamples",
     "defects": "Seeded defects",
     "scopes": "All scopes",
     "trace": "Traceability",

@@ -65,7 +65,7 @@ def counterexample_page(story: stories.Story) -> nodes.section:
         known[label].append(text)
     variables = (*story.tables.states[0], *story.tables.still)
     start = (row([[each.place], [each.now]]) for each in variables)
-    verdict = paragraph("This breaks ", code(law.name), f" [{law.clause}]: {law.sentence}")
+    verdict = paragraph("This violates ", code(law.name), f" [{law.clause}]: {law.sentence}")
     return section(
         f"{name} {story.record.title}",
         paragraph(f"{story.record.words.removesuffix('.')}."),
@@ -107,7 +107,7 @@ def findings_page() -> nodes.section:
         for name, *rest in cells
     )
     page = section(
-        "Holes and findings",
+        "Known bugs and counterexamples",
         paragraph(bug_count_sentence()),
         table(hole_overview.COLUMNS, rows),
         paragraph(hole_overview.LEGEND),
@@ -124,7 +124,7 @@ def findings_page() -> nodes.section:
         for name, each in hole_overview.assumed_findings().items()
     }
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
-    page += section("Assumptions, not holes", paragraph(words), bullets(broken), anchor="assumed")
+    page += section("Assumptions, not bugs", paragraph(words), bullets(broken), anchor="assumed")
     return page
 
 
@@ -151,14 +151,19 @@ def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
         for each in sorted(DEFECTS, key=lambda each: CHAPTERS.index(chapters[each.name]))
     ]
     head = ("defect", "the change", "steps")
-    intro = "Each defect breaks a rule on purpose. Its page has the shortest run that shows it."
+    intro = (
+        "Each seeded defect violates a rule on purpose. Its page shows the shortest counterexample."
+    )
     tables = _table_sections(head, listed, lambda each: chapters[each.id].capitalize())
     return section("Seeded defects", paragraph(intro), *tables)
 
 
 def explorer_page() -> nodes.section:
     """Return the page that leads to the explorer and its lessons."""
-    purpose = " to walk through any scope, defect or finding, or to load a case or an event log."
+    purpose = (
+        " to step through any scope, seeded defect or counterexample, or to load a case or an"
+        " event log."
+    )
     to_open = paragraph(link("Open the explorer", EXPLORER), purpose)
     own = section("Explore by yourself", to_open)
     intro = paragraph("The explorer runs the model in your browser. You choose each next step.")
@@ -193,7 +198,7 @@ def pictures_page(drawings: Iterable[GraphDrawing]) -> nodes.section:
 
 def traceability_page(rows: Sequence[ClauseRow], *, has_tests: bool) -> nodes.section:
     """Return the page that lists all code, tests, invariants and defects of each clause."""
-    words = "Each clause with its code, tests and invariants, and the defects that break it."
+    words = "Each rule with its code, tests and invariants, and the seeded defects that violate it."
     if not has_tests:
         words += " Tests are left out: this site was built from an installed package."
     page = section("Traceability", paragraph(words))
@@ -227,7 +232,7 @@ def scopes_page() -> nodes.section:
 
 def deviations_page() -> nodes.section:
     """Return the page of the known differences between Malachi's frontend and the specification."""
-    labels = ("clause", "why", "call")
+    labels = ("rule", "why", "call")
     intro = "Where a recorded run of Malachi's broker differs from the specification."
     parts = (
         section(each.title, definition_list(zip(labels, each.cells, strict=True)))
@@ -238,7 +243,7 @@ def deviations_page() -> nodes.section:
 
 def names_page() -> nodes.section:
     """Return the page of all names in the specification, by kind."""
-    intro = "Every name in the specification, with the clauses that mention it."
+    intro = "Every name in the specification, with the rules that mention it."
     rows = table_rows.name_rows()
     tables = _table_sections(
         ("name", "clauses"), rows, lambda each: KINDS.get(find(each.id).kind, "Other words")
@@ -249,8 +254,8 @@ def names_page() -> nodes.section:
 def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     """Return the page of what conformance runs found, with a column for each implementation."""
     rows = table_rows.result_rows(list(runs.values()))
-    tables = _table_sections(("clause", *runs), rows, _chapter_title)
-    return section("Results", paragraph("What conformance runs found, clause by clause."), *tables)
+    tables = _table_sections(("rule", *runs), rows, _chapter_title)
+    return section("Results", paragraph("What the conformance tests found for each rule."), *tables)
 
 
 def _chapter_title(of_clause: TableRow) -> str:

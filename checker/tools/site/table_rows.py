@@ -42,8 +42,12 @@ def scope_rows() -> Iterator[TableRow]:
         numbers = ("-",) * 3 if size is None else (size.states, size.transitions, size.depth)
         shown = tuple((f"{each:,}" if isinstance(each, int) else each,) for each in numbers)
         verdict = "not searched completely" if size is None else "every invariant holds"
-        verdict = "not recorded, as the scope is uncut" if scope.is_uncut else verdict
-        verdict += f" but for {', '.join(scope.findings)}" if scope.findings else ""
+        verdict = (
+            ("not recorded, because the scope has arbitrary message loss, delay and duplication")
+            if scope.is_uncut
+            else verdict
+        )
+        verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""
         verdict += f", in the mode {scope.mode}" if scope.mode else ""
         link = f"explorer/index.html#{scope.name}"
         yield TableRow(scope.name, ((scope.sentence,), *shown, (verdict,)), scope.name, link)

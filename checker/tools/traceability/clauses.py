@@ -154,7 +154,7 @@ def unmentioned_names(told: tuple[Clause, ...]) -> Iterator[str]:
     ):
         for name in names:
             if name not in spoken:
-                yield f"{name}: no clause speaks of this {kind}"
+                yield f"{name}: no rule mentions this {kind}"
 
 
 def refusal_names(kind: type[Refusal] = Refusal) -> Iterator[str]:
@@ -301,7 +301,7 @@ def _first_killed(
 
 
 STYLE = ":root{color-scheme:light dark}td,th{text-align:left;vertical-align:top}"
-HEAD = ("clause", "code", "tests", "laws", "broken by")
+HEAD = ("rule", "code", "tests", "invariants", "violated by")
 
 
 def row_cells(row: ClauseRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
@@ -322,17 +322,17 @@ def as_text(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
         title, *columns = row_cells(row)
         lines.append(title)
         for name, found in zip(HEAD[1:], columns, strict=True):
-            lines += [f"  {name:<10}{each}" for each in found] or [f"  {name:<10}-"]
+            lines += [f"  {name:<13}{each}" for each in found] or [f"  {name:<13}-"]
     return "\n".join([*lines, "", *gaps, summary_line(table, gaps)])
 
 
 def summary_line(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     """Return the table's last line, which counts clauses, those shown to break, and gaps."""
     defects = sum(bool(row.defects) for row in table)
-    word = "hole" if len(gaps) == 1 else "holes"
+    word = "gap" if len(gaps) == 1 else "gaps"
     return (
-        f"{counted(len(table), 'clause')}, {defects} broken by named defects, "
-        f"{sum(row.mutant is not None for row in table)} by mutants; {len(gaps)} {word}"
+        f"{counted(len(table), 'rule')}, {defects} violated by seeded defects,"
+        f" {sum(row.mutant is not None for row in table)} by mutants; {len(gaps)} {word}"
     )
 
 
@@ -424,7 +424,7 @@ def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
     table = clause_rows()
     for name in wanted:
         if not find(name).clauses:
-            said = f"{name} leads to no clause: name a chapter, a clause or a function"
+            said = f"{name} leads to no rule: name a chapter, a rule or a function"
             raise CommandError(said, Exit.NOTHING)
     ids = {each.id for name in wanted for each in find(name).clauses}
     return tuple(row for row in table if not wanted or row.clause.id in ids)
@@ -451,5 +451,5 @@ def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
             else:
                 kept[clause] = found
     LIST.write_text(format_mutants(kept[each] for each in sorted(kept)), "utf-8")
-    say(f"{counted(len(kept), 'mutant')} listed; none found for {', '.join(missed) or 'no clause'}")
+    say(f"{counted(len(kept), 'mutant')} listed; none found for {', '.join(missed) or 'no rule'}")
     return Exit.BROKEN if missed else Exit.OK

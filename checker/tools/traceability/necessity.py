@@ -118,14 +118,14 @@ def entry_problems() -> Iterator[str]:
     for law in sorted(known - read_entries().keys()):
         yield f"{law} is not listed"
     for law in sorted(read_entries().keys() - known):
-        yield f"{law} is listed, and judges no world"
+        yield f"{law} is listed, but is checked in no scope"
     for each in read_entries().values():
         if bool(each.change) == bool(each.stays):
             yield f"{each.law}: either a change or a reason is listed"
         elif each.change and each.change not in FAULTS:
             yield f"{each.law}: {each.change} is no change"
         elif each.change and scope_named(each.scope) is None:
-            yield f"{each.law}: {each.scope} is no world"
+            yield f"{each.law}: {each.scope} is not a scope"
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,7 +275,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
 def negate_state_invariant(law: Law) -> Law:
     """Return the negation of a state invariant: under its precondition, it must not hold."""
     speaks = law.speaks
-    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
+    assert speaks is not None, f"the invariant {law.name} has no precondition"
 
     def holds(*parts: object) -> bool:
         return not (speaks(*parts) and law.holds(*parts))
@@ -286,7 +286,7 @@ def negate_state_invariant(law: Law) -> Law:
 def negate_step_invariant(law: StepLaw) -> StepLaw:
     """Return the negation of a step invariant: under its precondition, it must not hold."""
     speaks = law.speaks
-    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
+    assert speaks is not None, f"the invariant {law.name} has no precondition"
 
     def holds(step: Step, before: Parts, after: Parts) -> bool:
         """Return False if the original invariant applies to the step and holds; else True."""

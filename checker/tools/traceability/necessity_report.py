@@ -17,7 +17,7 @@ from malachi_model.checker.tools.traceability import necessity
 from malachi_model.checker.tools.traceability.necessity import PAGE, required_invariants
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
-PROVED = "the prover alone asks it, of every integer and in no world that is searched"
+PROVED = "only the prover checks it, for all integers, and no search does"
 OF_A_REPAIR = "it is the invariant of a repair, which is meant to break before any other does"
 MEASURE = (
     "it is an invariant of FenceCore, the measure of other checkers, which has a defect of its own"
@@ -44,7 +44,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
         if names and name not in names:
             continue
         if known is None:
-            assert name in invariant_names(), f"nobody judges by {name}"
+            assert name in invariant_names(), f"no command checks {name}"
             yield Exempt(name, PROVED, f"malachi-model prove {name}")
         elif name in OF_REPAIRS:
             yield Exempt(
@@ -54,7 +54,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
             yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
         else:
             assert not any(map(necessity.is_protocol_scope, known.scopes)), (
-                f"{name} judges a world and is not listed"
+                f"{name} is checked in a scope but is not listed"
             )
             yield Exempt(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
 

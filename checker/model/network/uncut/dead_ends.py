@@ -73,5 +73,5 @@ class ServiceSample:
 
     def __str__(self) -> str:
         return (
-            f"service from a sample of {self.drawn} states, {self.due} of them within the promise"
+            f"liveness from a sample of {self.drawn} states, in {self.due} of which it is required"
         )

@@ -171,7 +171,7 @@ class FreeCoordinator:
             try:
                 node, more = take_step(self.system.scope.wiring.roles, node, Offer(event, None))
             except Exception as error:
-                said = f"{type(error).__name__} in a random walk of {self.name}"
+                said = f"{type(error).__name__} in a random run of {self.name}"
                 raise UndecidedError(said) from error
             sends += [Arrival(self.name, to, message, is_repeated=True) for to, message in more]
         self.require_nothing_durable(node)

@@ -108,7 +108,7 @@ class Attempt:
         laws: list[Law | StepLaw] = [*model.laws, *model.step_laws]
         self.laws = {law.name: law for law in laws}
         if strange := self.laws.keys() - _names_of(scope.judges.invariants):
-            raise ModelError(f"{model.name}: the covering search cannot judge {min(strange)}")
+            raise ModelError(f"{model.name}: the covering search cannot check {min(strange)}")
         kinds = astuple(scope.judges.invariants)
         kept = (tuple(it for it in kind if it.__name__ in self.laws) for kind in kinds)
         judges = Judges(scope.layout, Invariants(*kept))
@@ -149,12 +149,14 @@ class Attempt:
             self._retry_more_exactly()
         self._audit_rounds(visited)
         for name in self.system.free:
-            self.notes.append(f"{name} sends no more than in rounds, on a sample of {WALKS} walks")
+            self.notes.append(
+                f"{name} sends no more than in rounds, on a sample of {WALKS} random runs"
+            )
         if any(goal in self._tried for goal in self.unreached):
             self._retry_more_exactly()
         if self.method.is_slim:
             extent = "all their steps" if self.ghosts.audit() else "a sample of their steps"
-            self.notes.append(f"the judges treat joined histories alike, on {extent}")
+            self.notes.append(f"the invariant checkers treat merged histories alike, on {extent}")
         return self._judge_runs()
 
     def _runs_to(
@@ -239,7 +241,7 @@ class Attempt:
         if sample.drawn:
             self.notes.append(str(sample))
         runs = len(self._runs_to_goals) + sample.drawn
-        self.notes.append(f"the promises to operators, only on a sample of runs: {runs}")
+        self.notes.append(f"the guarantees to operators, only on a sample of runs: {runs}")
         return None
 
     def _watch(self) -> None:

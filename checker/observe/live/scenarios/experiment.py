@@ -88,7 +88,7 @@ class Experiment:
         """Return why the runs say nothing about the bug; empty if they do."""
         (control, *trials), last = self.runs, self.runs[-1]
         if self.is_interrupted or self.problems:
-            return "the scenario was not played to its end"
+            return "the scenario was not run to its end"
         if last.course.failure:
             return f"the set-up did not take effect in {last.phrase}"
         if not control.passes:

@@ -6,15 +6,15 @@ const MOST_BYTES = 4 << 20;
 const SECONDS = 5;
 const GROUPS = {
   Scopes: "small clusters that run the protocol as specified",
-  Bugs: "those of today's Malachi that a run shows, the worst first",
-  Findings: "runs in which the documented protocol breaks a promise",
-  Defects: "faults that are built in on purpose",
+  Bugs: "the known bugs of today's Malachi that have a counterexample, the worst first",
+  Counterexamples: "runs in which the documented protocol violates a property",
+  Defects: "bugs that we inject on purpose, to test the invariants",
   Assumptions: "what breaks when a disk, a network or a person fails",
   "Target protocol": "four roles that exchange messages, and their seeded defects",
 };
 const HINTS = {
-  view: "This frontend's copy of the control plane",
-  head: "The segment that this frontend writes to",
+  view: "This frontend's cached copy of the control plane",
+  "writes to": "The active segment, as far as this frontend knows",
   counter: "This frontend's guess of the next offset",
   journal: "This frontend's own commands since its last refresh",
 };
@@ -110,7 +110,7 @@ function showPage(title, about, part) {
 }
 
 function showCatalog({ catalog, questions }) {
-  showPage("Walk through the protocol", "Choose what happens next in a small cluster of Malachi, and see " +
+  showPage("Step through the protocol", "Choose what happens next in a small cluster of Malachi, and see " +
     "what each participant knows. Every step runs the functions that the model checker searches.", "home");
   notify([]);
   for (const [list, wanted] of [["lessons", "Lessons"], ["target-lessons", "Target lessons"]]) {
@@ -223,7 +223,7 @@ function verdictOf({ verdict, violations, notes, laws, is_excused }) {
   return make("div",
     folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
       [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
-      [make("p", "These are judged at each step:"), make("ul", laws.map((each) => make("li", each)))]),
+      [make("p", "These invariants are checked at each step:"), make("ul", laws.map((each) => make("li", each)))]),
     violations.slice(0, 1).map(violation),
     violations.length > 1 && make("details more", make("summary", "Also broken: ",
       violations.slice(1).map((each) => `${each.sentence} `)), violations.slice(1).map(violation)),
@@ -346,7 +346,7 @@ $("copy").onclick = async () => {
 $("save").onclick = () => ask(() => ({ save: true }), ({ saved }) => {
   const address = URL.createObjectURL(new Blob([saved], { type: "application/toml" }));
   Object.assign(link("", address), { download: "explored.toml" }).click();
-  fill($("done"), prose("`malachi-model judge explored.toml` plays it."));
+  fill($("done"), prose("`malachi-model judge explored.toml` replays it."));
 });
 $("file").onchange = () => {
   const [file] = $("file").files, reader = new FileReader();

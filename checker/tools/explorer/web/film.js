@@ -86,7 +86,7 @@ function showFilm(milliseconds) {
 
 function showReasons({ frame, arrived, reasons, effect, is_at_rest, is_midway }) {
   if (is_at_rest) {
-    const but = held.size ? ", but for the held messages" : "";
+    const but = held.size ? ", except for the held messages" : "";
     fill($("reasons"), make("p note", `The cluster is at rest${but}: more ticks change nothing. Click a node for a request or a fault.`));
     return;
   }
