@@ -41,8 +41,8 @@ ORDER = Freedom(
 )
 TYPES = Freedom(
     "types",
-    "Nothing is promised for an argument outside its documented type; a broker that does not refuse"
-    " it is judged no further, unless the call only looks, and so changes nothing.",
+    "Nothing is guaranteed for an argument outside its documented type; a broker that does not"
+    " refuse it is checked no further, unless the call only looks, and so changes nothing.",
     frozenset(
         {"open", "set_brokers", "create_topic", "read", "read_consume", "stream_history"},
     ),
@@ -65,30 +65,30 @@ REFUSED = Freedom(
 FENCES = Freedom(
     "fences",
     "A segment that the frontend's own view calls sealed may be fenced once more, where a sweep"
-    " calls it active or it is still the cached head.",
+    " calls it active or it is still cached as active.",
     frozenset({"request_rolls", "active_roll"}),
     ("ROL-15", "ROL-24"),
 )
 LATE = Freedom(
     "late",
-    "News of a seal that clears the owed roll while a later head is cached may set the counter to"
-    " the sealed end, or leave it.",
+    "News of a seal that clears the pending roll while a later segment is cached as active may set"
+    " the counter to the sealed end, or leave it.",
     frozenset({"forget_sealed", "apply_heal", "apply_heal_reply"}),
     ("ROL-29", "HEA-4"),
 )
 SEATING = Freedom(
     "seating",
-    "A produce that is refused with `sealed` may keep its cached head, and leave `forget_sealed`"
-    " to its caller.",
+    "A produce that is refused with `sealed` may keep its cached active segment, and leave"
+    " `forget_sealed` to its caller.",
     frozenset({"produce"}),
     ("PRD-22",),
 )
 STALE = Freedom(
     "stale",
-    "A refresh may keep any cached head that the view does not list as sealed, with its roll or"
-    " without; but a frontend that drops one expired head drops them all. It may keep a roll that"
-    " only a head without replicas has overtaken. It may give a cached head the replicas that the"
-    " view lists.",
+    "A refresh may keep any cached active segment that the view does not list as sealed, with its"
+    " roll or without; but a frontend that drops one expired one drops them all. It may keep a"
+    " roll that only an active segment without replicas has overtaken. It may give a cached active"
+    " segment the replicas that the view lists.",
     frozenset({"drop_stale_active_segments"}),
     ("RFR-13", "RFR-15", "RFR-17", "RFR-36"),
 )

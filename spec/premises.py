@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Literal, ParamSpec
 
+from malachi_model.spec.sentences import SENTENCES
+
 Judgement = Callable[..., bool]
 """A law of `spec.laws`, or a premise of one: takes values of `spec.truth`."""
 P = ParamSpec("P")
@@ -161,6 +163,7 @@ def clause_cited(law: Judgement) -> str:
 
 @cache
 def in_words(law: Judgement | str) -> str:
-    """Return an invariant's name as a sentence, with spaces, a capital and a full stop."""
-    words = (law if isinstance(law, str) else law.__name__).replace("_", " ")
+    """Return an invariant's sentence. For most invariants, that is the name written as words."""
+    name = law if isinstance(law, str) else law.__name__
+    words = SENTENCES.get(name) or name.replace("_", " ")
     return f"{words[0].upper()}{words[1:]}."

@@ -97,7 +97,7 @@ def an_acknowledged_record_is_at_the_head_of_its_set(
 
 @after("a moved replica")
 @where(
-    "the segment is the cached head, and listed as active",
+    "the segment is cached as active, and listed as active",
     lambda segment_id, after: (
         after.head is not None
         and after.head.id == segment_id

@@ -76,7 +76,8 @@ def a_plan_raises_the_counter_by_its_batch(before: Seen, count: Count, after: Se
 
 @after("an answer")
 @where(
-    "an answer names the head", lambda before, heard, _: is_answer(heard) and is_head(before, heard)
+    "a reply names the cached active segment",
+    lambda before, heard, _: is_answer(heard) and is_head(before, heard),
 )
 def an_answer_only_raises_the_counter(before: Seen, heard: Heard, after: Seen) -> bool:
     """[PRD-23] A success for the cached head moves the counter past the batch, never down. (S9)"""
@@ -87,7 +88,7 @@ def an_answer_only_raises_the_counter(before: Seen, heard: Heard, after: Seen) -
 
 @after("an answer")
 @where(
-    "an answer does not name the head",
+    "a reply does not name the cached active segment",
     lambda before, heard, _: is_answer(heard) and not is_head(before, heard),
 )
 def an_answer_for_another_segment_changes_nothing(before: Seen, heard: Heard, after: Seen) -> bool:
@@ -97,7 +98,8 @@ def an_answer_for_another_segment_changes_nothing(before: Seen, heard: Heard, af
 
 @after("an answer")
 @where(
-    "an answer names the head", lambda before, heard, _: is_answer(heard) and is_head(before, heard)
+    "a reply names the cached active segment",
+    lambda before, heard, _: is_answer(heard) and is_head(before, heard),
 )
 def an_adopted_answer_ends_the_wait(before: Seen, heard: Heard, after: Seen) -> bool:
     """[PRD-25] A range counts as recovered once a batch to its cached head has succeeded. (S20)"""

@@ -312,7 +312,7 @@ def paging_a_history_ends(pages: Sequence[HistoryPage]) -> bool:
 
 
 @after("a resumed consumer")
-@where("a position was promised", lambda promised, _: promised is not None)
+@where("a position was confirmed", lambda promised, _: promised is not None)
 def a_group_resumes_where_it_committed(
     promised: ConsumeCursor | None, resumed: ConsumeCursor
 ) -> bool:

@@ -23,7 +23,7 @@ def a_restart_keeps_nothing(after: Seen, listing: Listing) -> bool:
 
 
 @after("a refused batch", "a failed batch", "a recorded seal")
-@where("a recovery was due", lambda before, _: not before.is_recovered)
+@where("a recovery was pending", lambda before, _: not before.is_recovered)
 def a_seal_leaves_a_recovery_due(before: Seen, after: Seen) -> bool:
     """[RFR-27] A range stays unrecovered after a seal, or a refused or failed batch. (S20)"""
     return before.is_recovered or not after.is_recovered
@@ -45,7 +45,7 @@ def a_recovery_learns_where_the_range_ends(seen: Seen, stored: Stored | None) ->
     return seen.next_offset >= end
 
 
-@where("a recovery is due", lambda seen, _: not seen.is_recovered)
+@where("a recovery is pending", lambda seen, _: not seen.is_recovered)
 def an_unrecovered_range_is_not_read(seen: Seen, reply: Page | Refusal) -> bool:
     """[RDG-16] An unrecovered range answers a consumer with `metadata_unavailable`. (S18)"""
     return seen.is_recovered or isinstance(reply, MetadataUnavailable)

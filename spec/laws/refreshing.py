@@ -21,7 +21,10 @@ from malachi_model.spec.words import asked_for, last_words, rank_of, shows, to_s
 
 
 @after("a refresh alone")
-@where("a head is cached", lambda before, after: before.head is not None or after.head is not None)
+@where(
+    "an active segment is cached",
+    lambda before, after: before.head is not None or after.head is not None,
+)
 def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
     """[RFR-12] A refresh drops exactly the stale heads, and continues at any known edge. (S22)"""
     if before.head is None:
@@ -35,7 +38,7 @@ def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
 
 
 @after("a refresh")
-@where("a roll is owed", lambda before, after: before.owed is not None or after.owed is not None)
+@where("a roll is pending", lambda before, after: before.owed is not None or after.owed is not None)
 def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -> bool:
     """[RFR-15] A refresh drops an owed roll exactly if the view shows its segment closed. (S22)"""
     if before.owed is None:
@@ -350,7 +353,7 @@ def a_refused_command_leaves_the_view(before: Known, asked: Asked, after: Known)
 @tempting
 @after("a heal")
 @where(
-    "every command was refused or not answered, and a head is cached",
+    "every command was refused or got no reply, and an active segment is cached",
     lambda _, asked, after: (
         bool(after.heads) and all(isinstance(reply, Refusal) for _, reply in asked.heard)
     ),
@@ -445,7 +448,7 @@ def no_roll_is_owed_before_its_age(owed: int) -> bool:
 @tempting
 @after("a plan")
 @where(
-    "no head is cached, no fence awaited, and the control plane is not asked",
+    "no active segment is cached, no fence is awaited, and the control plane is not asked",
     lambda before, _, recorded: (before.head, before.awaited, recorded) == (None, None, None),
 )
 def a_retry_does_not_return_to_the_closed_segment(
@@ -463,7 +466,7 @@ def a_retry_does_not_return_to_the_closed_segment(
 
 @tempting
 @after("a refresh alone")
-@where("a head is cached", lambda after: after.head is not None)
+@where("an active segment is cached", lambda after: after.head is not None)
 def no_expired_head_survives_a_refresh(after: Seen) -> bool:
     """[RFR-14] A refresh keeps a cached head only if its range lists some segment. (S22, P3)
 

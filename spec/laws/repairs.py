@@ -143,7 +143,9 @@ def a_read_reaches_what_is_known_to_be_durable(
 
 
 @after("a step of a repair")
-@where("the ancestor has a listed edge", lambda _, listing, __: _last_edge(listing) is not None)
+@where(
+    "the ancestor has a listed sealed end", lambda _, listing, __: _last_edge(listing) is not None
+)
 def an_ancestor_ends_at_its_listed_edge(stop: Offset, listing: Listing, skipped: Offset) -> bool:
     """[REP-8] A read omits no listed record of an ancestor, and reports no skip past its edge."""
     edge = _last_edge(listing)

@@ -78,7 +78,7 @@ def a_recorded_seal_sets_the_counter_to_the_edge(
 @tempting
 @after("a recorded seal")
 @where(
-    "the head of a later segment is cached",
+    "a later segment is cached as active",
     lambda before, closing, _: before.head is not None and before.head.id > closing.segment_id,
 )
 def a_seal_behind_a_later_head_lowers_no_counter(
@@ -146,7 +146,7 @@ def an_answer_for_a_sealed_segment_only_clears(before: Seen, closing: Closing, a
 
 @after("an answer")
 @where(
-    "a refusal names the head, or what the owed roll is of",
+    "a refusal names the active segment, or the segment of the pending roll",
     lambda before, heard, _: is_refusal(heard) and names(before, heard.segment_id),
 )
 def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
@@ -165,7 +165,7 @@ def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, a
 
 @after("an answer")
 @where(
-    "a refusal names neither the head nor what the owed roll is of",
+    "a refusal names neither the active segment nor the segment of the pending roll",
     lambda before, heard, _: is_refusal(heard) and not names(before, heard.segment_id),
 )
 def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, after: Seen) -> bool:
@@ -179,7 +179,7 @@ def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, af
 
 @after("an answer")
 @where(
-    "a refusal does not name the head, or not what the owed roll is of",
+    "a refusal does not name the active segment, or does not name the segment of the pending roll",
     lambda before, heard, _: is_refusal(heard) and has_another(before, heard.segment_id),
 )
 def a_refusal_drops_only_what_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
@@ -212,7 +212,7 @@ def a_step_without_a_cause_moves_no_counter(before: Seen, after: Seen) -> bool:
 
 @after("a refresh alone")
 @where(
-    "the view does not call a cached head sealed",
+    "the view does not show a cached active segment as sealed",
     lambda before, after: before.head is None or edge_shown(after.listing, before.head.id) is None,
 )
 def a_refresh_moves_the_counter_only_behind_a_sealed_head(before: Seen, after: Seen) -> bool:
@@ -242,7 +242,10 @@ def a_sent_fence_is_marked(after: Seen, now: Millis) -> bool:
     )
 
 
-@where("a roll is owed, or taken for due", lambda seen, due, *_: due or seen.owed is not None)
+@where(
+    "a roll is pending, or is considered necessary",
+    lambda seen, due, *_: due or seen.owed is not None,
+)
 def an_owed_roll_is_due_again_past_its_window(
     seen: Seen, due: bool, now: Millis, retry_after: Millis
 ) -> bool:
@@ -280,7 +283,7 @@ def a_range_stays_writable_while_it_owes_a_roll(before: Seen, after: Seen) -> bo
 
 
 @after("a plan", "a failed plan", "a request to roll")
-@where("a roll was owed before", lambda before, _: before.owed is not None)
+@where("a roll was pending before", lambda before, _: before.owed is not None)
 def an_owed_roll_is_kept(before: Seen, after: Seen) -> bool:
     """[ROL-13] A range owes one roll at a time, and keeps the one it owes. (S28)"""
     return before.owed is None or after.owed == before.owed
@@ -313,7 +316,7 @@ def the_sequence_passes_a_sealed_segment(closing: Closing, after: Seen) -> bool:
 
 
 @after("a search for a head")
-@where("a head with replicas is listed", lambda seen, _: bool(heads_in(seen.listing)))
+@where("an active segment with replicas is listed", lambda seen, _: bool(heads_in(seen.listing)))
 def the_head_to_fence_is_the_listed_one(seen: Seen, roll: Roll | None) -> bool:
     """[ROL-23] A split or a merge fences the head in the view, whichever head is cached. (S13)"""
     heads = heads_in(seen.listing)

@@ -62,12 +62,12 @@ def roll_needing_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
 
 
 RULES: Mapping[tuple[str, str], Run] = {
-    ("read_consume", "each store is asked for the entire budget of the page"): read_with_full_limit,
+    ("read_consume", "each store is asked for the whole budget of the page"): read_with_full_limit,
     ("read_consume", "a counter of 0 counts as the end of an ancestor"): read_without_waiting,
-    ("read_consume", "a loss is counted from the sealed end of an empty segment"): runner_with(
+    ("read_consume", "a loss is counted from the edge of an empty segment"): runner_with(
         "read_consume", empty_seal_hides_a_loss
     ),
-    ("active_roll", "an active segment without replicas raises"): roll_needing_replicas,
+    ("active_roll", "a head without replicas raises"): roll_needing_replicas,
 }
 """The code that imitates each known wrong behaviour, keyed by (call, name of the rule)."""
 

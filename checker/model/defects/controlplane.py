@@ -119,7 +119,9 @@ def equal_seal_moves_the_replicas(original: Answering, view: View, request: Comm
 
 @defect("D96", "command", "race", 3, "a_range_has_at_most_one_head")
 def second_head_registered(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-17] The control plane registers a new segment for a range that already has a head."""
+    """[RNG-17] The control plane registers a new segment for a range that already has an active
+    segment.
+    """
     answered, reply = original(view, request)
     if isinstance(reply, ActiveSegmentExists) and isinstance(request, RegisterSegment):
         return register_unchecked(view, request)
@@ -192,18 +194,18 @@ def commit_always_ok(
 def is_first_parent_ready(
     _: object, parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]
 ) -> bool:
-    """[ROL-40] Allow a merge as soon as the head of its first parent range is closed."""
+    """[ROL-40] Allow a merge as soon as the active segment of its first parent range is closed."""
     return ready[:1] == parents[:1]
 
 
 def always_due(*_: object) -> bool:
-    """[ROL-40] Allow a split or a merge at once, before any head is fenced."""
+    """[ROL-40] Allow a split or a merge at once, before any active segment is fenced."""
     return True
 
 
 @defect("D71", "command", "split", 3, "a_retired_range_has_no_head")
 def split_under_a_head(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-9, RNG-11] The control plane splits or merges a range that still has a head."""
+    """[RNG-9, RNG-11] The control plane splits or merges a range with an active segment."""
     answered, reply = original(view, request)
     if not isinstance(reply, ActiveSegmentExists) or not isinstance(
         request, SplitRange | MergeRanges
@@ -219,7 +221,7 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
 
 @defect("D50", "command", "split", 4, "a_retired_range_takes_no_record", is_due=always_due)
 def split_before_fence(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-9, RNG-11] The control plane lets a range be split before its head is fenced."""
+    """[RNG-9, RNG-11] The control plane splits a range before its active segment is fenced."""
     return split_under_a_head(original, view, request)
 
 
@@ -323,7 +325,9 @@ def refused_reshape_kept(
 def split_seals_itself(
     original: Callable[..., Commanded], front: Frontend, range_id: RangeId, tell: CommandFun
 ) -> Commanded:
-    """[RNG-14] A split seals the range's head at the frontend's offset counter, without a fence."""
+    """[RNG-14] A split seals the range's active segment at the frontend's offset counter, without a
+    fence.
+    """
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     if listed is not None:
         length = Count(front.offsets.get(range_id, Offset(0)) - listed[1].start_offset)

@@ -49,7 +49,9 @@ def offset_mismatch_fails(
 def adopt_unguarded(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """[PRD-24] A batch's answer raises the offset counter even if its segment is not the head."""
+    """[PRD-24] The reply to a batch raises the offset counter even if its segment is not the active
+    segment.
+    """
     raised = producing.raise_counter(front, range_id, Offset(last + 1))
     return replace(raised, unrecovered=front.unrecovered - {range_id})
 
@@ -58,7 +60,7 @@ def adopt_unguarded(
 def adopt_for_any_segment(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """A batch's answer sets the offset counter even if its segment is not the head."""
+    """The reply to a batch sets the offset counter even if its segment is not active."""
     return with_counter(front, range_id, Offset(last + 1))
 
 
@@ -66,7 +68,7 @@ def adopt_for_any_segment(
 def adopt_sets(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """[PRD-23] A batch's answer sets the offset counter even if that lowers it."""
+    """[PRD-23] The reply to a batch sets the offset counter even if that lowers it."""
     adopted = original(front, range_id, segment_id, last)
     head = front.heads.get(range_id)
     if head is None or head.id != segment_id:
@@ -96,7 +98,9 @@ def own_refusal_handed_on(_: object, _is_own: bool, _is_again: bool) -> bool:
 
 @defect("D28", "produce_plan", "roll", 1, "a_range_stays_writable_while_it_owes_a_roll")
 def roll_is_a_barrier(original: Planning, front: Frontend, *given: object) -> Plan:
-    """[ROL-12] A frontend drops its cached head as soon as a roll is due, before the fence."""
+    """[ROL-12] A frontend drops its cached active segment as soon as a roll is pending, before the
+    fence.
+    """
     planned, reply = original(front, *given)
     for roll in rolling.due_rolls(planned):
         planned = rolling.evict_head(planned, roll.range_id)

@@ -28,7 +28,7 @@ UNREAD = "an_unread_vnode_keeps_what_was_held"
 
 @defect("D04", "drop_stale_active_segments", "roll", 4, "no_sealed_head_survives_a_refresh")
 def stale_head_only_on_heal_node(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-12, RFR-30] A refresh keeps a cached head that the control plane has sealed."""
+    """[RFR-12, RFR-30] A refresh keeps a cached active segment although it has been sealed."""
     return replace(original(front), heads=front.heads, offsets=front.offsets)
 
 
@@ -40,13 +40,15 @@ def stale_head_only_on_heal_node(original: Moving, front: Frontend) -> Frontend:
     "no_sealed_head_survives_a_refresh",
 )
 def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-36] A refresh keeps an expired head, although the view lists a later segment."""
+    """[RFR-36] A refresh keeps an expired segment as the active one, although the view lists a
+    later segment.
+    """
     return freedoms.keep_unlisted_heads(original, front)
 
 
 @defect("D07", "drop_stale_active_segments", "age", 8, SUPERSEDED)
 def roll_dropped_for_any_other_head(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-16] A refresh drops a pending roll when the view lists an earlier head."""
+    """[RFR-16] A refresh drops a pending roll when the view lists an earlier active segment."""
     dropped = original(front)
     for roll in rolling.due_rolls(dropped):
         listed = active_segment(metadata_of(dropped.view, roll.range_id.topic), roll.range_id)
@@ -170,7 +172,7 @@ def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> 
 
 @change("install", "renewing", "f2_leaves_a_stale_head_at_last")
 def read_thrown_away(original: Moving, front: Frontend, view: View) -> Frontend:
-    """A refresh keeps the old view as long as the frontend caches a head."""
+    """A refresh keeps the old view as long as the frontend caches an active segment."""
     return refreshing.take_journal(front)[1] if front.heads else original(front, view)
 
 
@@ -192,7 +194,7 @@ def older_read_installed(
     "D38", "create_topic commit_offset", "journal", 1, "the_journal_takes_what_changed_the_view"
 )
 def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) -> Commanded:
-    """[RFR-6] The frontend's journal keeps a command that was refused or not answered."""
+    """[RFR-6] The frontend's journal keeps a command that was refused or not replied."""
     *before, tell = given
     assert callable(tell), "a call is given its command_fun last"
     sent: list[Command] = []
@@ -211,7 +213,7 @@ def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) 
 def silence_believed(
     call: Commanding, front: Frontend, group: Group, topic: TopicName, at: Positions, tell: object
 ) -> Commanded:
-    """[RNG-40] A frontend applies a commit to its view although the commit got no answer."""
+    """[RNG-40] A frontend applies a commit to its view although the commit got no reply."""
     called, reply = call(front, group, topic, at, tell)
     if not isinstance(reply, Failed):
         return called, reply
@@ -281,7 +283,7 @@ def heal_always_ok(original: Commanding, front: Frontend, *given: object) -> Com
 
 @defect("D47", "apply_heal_reply", "moves", 2, "the_next_batch_goes_to_the_replicas_on_record")
 def heal_skips_cache(original: Commanding, front: Frontend, *given: object) -> Commanded:
-    """[HEA-2, HEA-29] A heal updates the frontend's view, but not its cached head."""
+    """[HEA-2, HEA-29] A heal updates the frontend's view, but not its cached active segment."""
     healed, reply = original(front, *given)
     return replace(healed, heads=front.heads), reply
 

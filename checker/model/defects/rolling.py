@@ -47,7 +47,9 @@ def with_counter(front: Frontend, range_id: RangeId, counter: Offset) -> Fronten
 
 @defect("D01", "active_roll", "split", 4, "the_head_to_fence_is_the_listed_one")
 def split_fences_cache(_: object, front: Frontend, range_id: RangeId) -> Roll | None:
-    """[ROL-23] A split looks for the head to fence in the frontend's cache, not in its view."""
+    """[ROL-23] A split looks for the active segment to fence in the frontend's cache, not in its
+    view.
+    """
     head = front.heads.get(range_id)
     if head is None or not head.replica_set:
         return None
@@ -56,7 +58,7 @@ def split_fences_cache(_: object, front: Frontend, range_id: RangeId) -> Roll | 
 
 @defect("D02", "end_without_fence", "roll", 3, "a_sealed_length_is_what_closing_answered")
 def roll_without_fence(_: object, front: Frontend, roll: Roll) -> tuple[Offset, ByteSize]:
-    """[ROL-36] A due roll is sealed at the frontend's counter, and no fence is sent."""
+    """[ROL-36] A pending roll is sealed at the frontend's counter, and no fence is sent."""
     head = front.heads.get(roll.range_id)
     return counter_of(front, roll.range_id), ByteSize(0) if head is None else head.bytes
 
@@ -147,7 +149,9 @@ def conflict_is_error(
 
 @defect("D13", "record_fence", "faults", 4, "a_seal_without_an_answer_changes_nothing")
 def seal_half_done(original: Recording, front: Frontend, roll: Roll, *given: object) -> Recorded:
-    """[ROL-5] A frontend drops its cached head and pending roll although the seal got no answer."""
+    """[ROL-5] A frontend drops its cached active segment and pending roll although the seal got no
+    reply.
+    """
     recorded, reply = original(front, roll, *given)
     if isinstance(reply, Ok):
         return recorded, reply
@@ -192,7 +196,7 @@ def late_answer_seals(_: object, *given: object) -> Recorded:
 def refusal_unguarded(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
-    """[ROL-7] A frontend drops its cached head even when another segment refuses a batch."""
+    """[ROL-7] A frontend drops its active segment even when another segment refuses a batch."""
     seated = original(front, range_id, segment_id, end)
     return with_counter(rolling.evict_head(seated, range_id), range_id, end)
 
@@ -241,7 +245,9 @@ def refusal_not_told(_: object, front: Frontend, *_given: object) -> Frontend:
 
 @defect("D25", "request_rolls", "age", 2, "a_requested_roll_is_owed")
 def age_roll_from_cache(original: Moving, front: Frontend, segments: Listed) -> Frontend:
-    """[ROL-15] A roll by age is ignored unless the frontend caches the segment as its head."""
+    """[ROL-15] A roll by age is ignored unless the frontend caches the segment as its active
+    segment.
+    """
     cached = {head.id for head in front.heads.values()}
     return original(front, tuple(each for each in segments if each[0] in cached))
 
@@ -293,7 +299,7 @@ def fence_needs_a_produce(original: Sending, front: Frontend, *given: object) ->
 
 @defect("D44", "fences_to_send", "roll", 4, RESENT)
 def fence_never_resent(original: Sending, front: Frontend, *given: object) -> Fenced:
-    """[ROL-17, ROL-38] A frontend never resends a fence, even if no answer comes."""
+    """[ROL-17, ROL-38] A frontend never resends a fence, even if no reply comes."""
     sent = {each: roll for each, roll in front.rolling.items() if roll.fence_sent_at is not None}
     return send_fences_except(original, front, sent, *given)
 

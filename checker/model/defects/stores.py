@@ -106,7 +106,7 @@ def answer_the_base(
 
 @change("fence", "roll", "a_fence_answers_where_the_log_ends")
 def fence_one_short(original: Closing, log: Log) -> Closed:
-    """A store answers a fence with an end that leaves out the last record."""
+    """A store replies to a fence with an end that leaves out the last record."""
     closed, end, byte_size = original(log)
     return closed, Offset(max(log.start, end - 1)), byte_size
 
@@ -120,7 +120,9 @@ def fence_forgets_bytes(original: Closing, log: Log) -> Closed:
 
 @change("probe", "failover", "a_probe_fences_nothing")
 def probe_that_fences(_: object, log: Log | None) -> Closed | None:
-    """A coordinator fences a head when it should only ask whether the head is fenced."""
+    """A coordinator fences an active segment when it should only ask whether the active segment is
+    fenced.
+    """
     return None if log is None else store.fence(log)
 
 
@@ -241,7 +243,7 @@ def last_one_first(original: Planning, *given: object) -> Plan:
 
 @change("orphaned_fence_plan", "failover", "an_orphaned_fence_is_sealed_where_it_ends")
 def orphan_sealed_too_high(original: Planning, *given: object) -> Plan:
-    """A coordinator seals a head that was left fenced one offset past its real end."""
+    """A coordinator seals an active segment that was left fenced one offset past its real end."""
     return tuple(
         replace(each, length=Count(each.length + 1)) if isinstance(each, SealSegment) else each
         for each in original(*given)

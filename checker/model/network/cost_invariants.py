@@ -66,7 +66,7 @@ def _suspicions(run: Sequence[Played], broker: Broker) -> int:
 
 
 def no_record_is_replicated_over_and_over(_truth: Truth, run: Sequence[Played]) -> str | None:
-    """[TGT-6] Between two of its ticks, a primary sends each record to each follower at most twice."""
+    """[TGT-6] Between two of its ticks, a primary sends a follower each record at most twice."""
     since_tick: defaultdict[str, Counter[object]] = defaultdict(Counter)
     for played in run:
         if isinstance(played.action, Fire):

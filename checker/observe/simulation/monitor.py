@@ -43,7 +43,9 @@ def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientH
             ):
                 name, who = invariant.__name__, event.frontend or "somebody"
                 known = f" This is {' and '.join(findings)}." if findings else ""
-                text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"
+                text = (
+                    f"event {number}, {event.call} of {who}, violates this: {in_words(invariant)}"
+                )
                 at_once = () if findings else run.triggered.get(number - 1, ())
                 holes = tuple(
                     it.name for it in CAUSES if it.name in at_once or it.variants.keys() & findings

@@ -414,7 +414,7 @@ class Simulation(Traced):
     def _add_repair_violation(self, name: str, text: str) -> None:
         """Record that an invariant of a repair broke, unless it already did in this run."""
         if all(each.invariant != name for each in self.run.harm):
-            said = f"{text or 'a step'} breaks this: {in_words(name)}"
+            said = f"{text or 'a step'} violates this: {in_words(name)}"
             self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))
             self.note(f"this breaks {name}")
 

@@ -31,7 +31,7 @@ SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.
 
 ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("spec/freedoms.py */findings/remedies.py checker/conform/* */model/calls/*", "suite"),
-    ("spec/clauses.py spec/words.py */findings/freedoms.py", None),
+    ("spec/clauses.py spec/sentences.py spec/words.py */findings/freedoms.py", None),
     ("*/defects/defects.py */defects/seeding.py */defects/harms.py */mechanisms/goals.py", "law"),
     ("*/model/defects/* */mechanisms/formatting.py */mechanisms/limits.py", None),
     ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */mechanisms/progress.py", "law"),

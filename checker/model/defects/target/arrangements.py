@@ -164,7 +164,7 @@ def batch_after_the_fences(stage: Stage) -> None:
 
 @arranged()
 def late_record_at_a_blank_disk(stage: Stage) -> None:
-    """A follower answers a fence, loses its disk, and then gets a late record."""
+    """A follower replies to a fence, loses its disk, and then gets a late record."""
     stage.begin(batch("a"), hold=kind("Replicate"))
     primary, follower, _ = stage.brokers()
     stage.begin(Roll(ROOT), "f2", lose=kind("Fence", to=primary), hold=kind("RecordSeal"))
@@ -193,7 +193,9 @@ def repeated_refusal(stage: Stage) -> None:
 
 @arranged()
 def repeated_opening(stage: Stage) -> None:
-    """A request for a head arrives again, when the batch is stored and the topic is sealed."""
+    """A request for an active segment arrives again, when the batch is stored and the topic is
+    sealed.
+    """
     stage.begin(batch("a"), repeat=kind("OpenSegment"), lose=kind("Stored"))
     stage.ask(SealTopic(TOPIC), "f2")
     stage.release()
@@ -245,7 +247,7 @@ def roll_after_damage(stage: Stage) -> None:
 
 @arranged()
 def two_seals(stage: Stage) -> None:
-    """Two nodes close one head, and find different ends."""
+    """Two nodes close one active segment, and find different ends."""
     stage.begin(batch("a"), lose=kind("Replicate"))
     primary, _, last = stage.brokers()
     stage.begin(Roll(ROOT), "f2", lose=kind("Fence", to=primary), hold=kind("RecordSeal"))
@@ -327,7 +329,7 @@ def expiry_before_the_answer(stage: Stage) -> None:
 
 @arranged(default_policy=Policy(retention=RetentionPolicy(max_age_ms=Millis(100))))
 def old_head(stage: Stage) -> None:
-    """A head stays open for longer than the retention, and is then sealed."""
+    """An active segment stays open for longer than the retention, and is then sealed."""
     stage.produce("a")
     stage.do(Elapse(200))
     stage.roll()
@@ -336,7 +338,7 @@ def old_head(stage: Stage) -> None:
 
 @arranged(segment_max_age_ms=20)
 def idle_head(stage: Stage) -> None:
-    """A head reaches its age, and nobody asks for a roll."""
+    """An active segment reaches its age, and nobody asks for a roll."""
     stage.produce("a")
 
 
@@ -382,7 +384,7 @@ def disks_in_turn(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def move_beside_a_short_copy(stage: Stage) -> None:
-    """One of the two whole copies of a sealed segment moves, while the sweep is at work."""
+    """One of the two complete copies of a sealed segment moves, while the sweep is at work."""
     _, follower, short = acknowledge_without_one(stage)
     stage.roll(lose=kind("Fence", to=short))
     stage.coordinate(4, suspects=[follower], lose=kind("Tail", to=short))
@@ -390,7 +392,7 @@ def move_beside_a_short_copy(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def move_without_its_records(stage: Stage) -> None:
-    """One of the two whole copies of a sealed segment is to move, and the records get lost."""
+    """One of the two complete copies of a sealed segment is to move, and the records get lost."""
     _, follower, short = acknowledge_without_one(stage)
     stage.roll(lose=kind("Fence", to=short))
     stage.coordinate(3, suspects=[follower], lose=kind("Tail"))
@@ -422,7 +424,7 @@ def late_removals(stage: Stage) -> None:
 
 @arranged()
 def unfinished_split(stage: Stage) -> None:
-    """A range is split, and its head is not yet sealed when clients use its halves."""
+    """A range is split, and its active segment is not yet sealed when clients use its halves."""
     stage.produce("a")
     stage.begin(SplitRange(ROOT), "f2", lose=kind("Fence"))
     stage.begin(Consume(CHILD, START, 10), "f2", lose=kind("Fence"))

@@ -100,7 +100,7 @@ def read_into_an_omitted_segment(stage: Stage) -> None:
 
 @arranged()
 def cursor_beyond_the_end(stage: Stage) -> None:
-    """A consumer reads and commits beyond the end, of an empty range and then of a head."""
+    """A consumer reads and commits beyond the end of an empty range, then of an active segment."""
     for value in "ab":
         stage.ask(Consume(ROOT, Cursor(0, Offset(5)), 10))
         stage.ask(commit(5))

@@ -44,7 +44,7 @@ def _lists(segment: Segment, broker: str) -> bool:
     61, m.Fenced, runs.failover_at_a_short_copy, copies.no_acknowledged_record_lies_above_a_seal
 )
 def failover_seals_after_one_fence(node: Coordinator, event: Delivery[m.Fenced]) -> Stepped | None:
-    """[TGT-18] A coordinator seals a head where the first replica that answers ends."""
+    """[TGT-18] A coordinator seals an active segment where the first replica that replies ends."""
     return _seal_at(node, event.message) if event.message.segment_id in node.closings else None
 
 
@@ -62,13 +62,13 @@ def seal_without_a_write_back(node: Coordinator, event: Delivery[m.Fenced]) -> S
 
 @seeded(63, Tick, runs.idle_head, service.every_head_is_closed_in_time)
 def old_head_stays_open(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-47] A coordinator does not look at the age of a head."""
+    """[TGT-47] A coordinator does not look at the age of an active segment."""
     return misconfigured(coordinator.step, node, event, {"segment_max_age_ms": None})
 
 
 @seeded(64, Tick, runs.no_faults, service.no_segment_is_closed_without_a_cause)
 def every_head_is_closed(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-47] A coordinator takes each head that has a record for a full one."""
+    """[TGT-47] A coordinator takes each active segment that has a record for a full one."""
     return misconfigured(coordinator.step, node, event, {"segment_max_bytes": 1})
 
 
@@ -77,7 +77,7 @@ def every_head_is_closed(node: Coordinator, event: Tick) -> Stepped:
 
 @seeded(65, Tick, runs.move_without_its_records, copies.no_acknowledged_record_is_lost)
 def move_lists_an_unfilled_copy(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-49] A coordinator has a new copy listed when it has asked for it, before it is whole."""
+    """[TGT-49] A coordinator adds a new copy to the replica set before that copy is complete."""
     after, sends = coordinator.step(node, event)
     inventories = node.inventories
     for _, message in sends:
@@ -99,7 +99,7 @@ def healing_is_left_out(node: Coordinator, event: Tick) -> Stepped:
 
 @seeded(111, Tick, operator_runs.move_from_the_last_copy, service.healing_finishes)
 def unlisted_copy_is_no_source(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-49] A coordinator heals only from listed copies, even if none of them is whole."""
+    """[TGT-49] A coordinator heals only from listed copies, even if none of them is complete."""
     after, sends = coordinator.step(node, event)
     return after, tuple(
         m.Send(to, message)
@@ -226,7 +226,7 @@ def sweep_removes_the_last_copy(node: Coordinator, event: Tick) -> Stepped:
 
 @seeded(115, Tick, operator_runs.sweep_with_old_reports, operators.no_needed_copy_is_removed)
 def sweep_trusts_old_reports(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-51] The sweep deletes a moved copy if the listed ones were whole before the move."""
+    """[TGT-51] The sweep deletes a moved copy if the listed ones were complete before the move."""
 
     def was_whole(segment: Segment) -> bool:
         # Each report is newer than a move with this number.

@@ -53,7 +53,7 @@ def _with_results(stepped: Stepped, change: Callable[[m.Result], m.Result]) -> S
 
 @seeded(21, m.Request, runs.repeated_request, answers.a_producer_is_told_where_its_records_are)
 def repeated_request_is_served_again(node: Frontend, event: Delivery[m.Request]) -> Stepped | None:
-    """[TGT-35] A frontend forgets a request when it has answered it."""
+    """[TGT-35] A frontend forgets a request when it has replied it."""
     if event.message.request in node.jobs:
         return None
     others = Map(pair for pair in node.taken.items() if pair[0] != event.message.request.client)
@@ -97,7 +97,7 @@ def ring_stays_stale(node: Frontend, _event: Delivery[m.Moved]) -> Stepped:
     answers.a_producer_is_told_where_its_records_are,
 )
 def closed_is_taken_for_absent(node: Frontend, event: Delivery[m.Closed]) -> Stepped | None:
-    """[TGT-39] A frontend sends a batch to the next head though the last may have it."""
+    """[TGT-39] A frontend sends a batch to the next segment though the last may have it."""
     absent = m.Absent(event.message.request, event.message.segment_id)
     if _job_of(node, absent, m.Produce) is None:
         return None
@@ -125,7 +125,7 @@ def expired_batch_is_sent_again(node: Frontend, event: Delivery[m.View]) -> Step
 
 @seeded(28, m.Decided, runs.repeated_opening, answers.a_refused_request_has_no_effect)
 def sent_batch_is_refused(node: Frontend, event: Delivery[m.Decided]) -> Stepped | None:
-    """[TGT-37] A frontend passes a refusal on, although it has sent the batch to a head."""
+    """[TGT-37] A frontend passes a refusal on, although it has sent the batch to a primary."""
     job = _job_of(node, event.message, m.Produce)
     if job is None:
         return None
@@ -138,7 +138,7 @@ def sent_batch_is_refused(node: Frontend, event: Delivery[m.Decided]) -> Stepped
 
 @seeded(29, m.Fenced, runs.roll_at_a_short_copy, copies.no_acknowledged_record_lies_above_a_seal)
 def roll_seals_after_one_fence(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
-    """[TGT-18] A frontend seals a head where the first replica that answers ends."""
+    """[TGT-18] A frontend seals an active segment where the first replica that replies ends."""
     fenced, jobs = event.message, node.jobs
     for job in node.jobs.values():
         if job.closing is not None and job.closing.segment.id == fenced.segment_id:
@@ -181,7 +181,7 @@ def consume_uses_a_cached_view(node: Frontend, event: Delivery[m.Request]) -> St
 
 @seeded(32, m.View, runs.unfinished_split, answers.no_cursor_leaves_a_range_that_takes_records)
 def cursor_leaves_an_open_ancestor(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
-    """[TGT-41] A consume passes the head of a retired range, and does not close it."""
+    """[TGT-41] A consume passes the active segment of a retired range, and does not close it."""
     topic = event.message.topic
     if _job_of(node, event.message, m.Consume) is None:
         return None
@@ -247,7 +247,7 @@ def consume_times_out_despite_progress(node: Frontend, event: Delivery[m.Served]
     answers.a_page_has_what_its_cursor_passes,
 )
 def omitted_segment_is_passed(node: Frontend, event: Delivery[m.Served]) -> Stepped | None:
-    """[TGT-40] A consume takes a gap in a brief view for the end of the sealed segments."""
+    """[TGT-40] A consume takes a gap in a partial view for the end of the sealed segments."""
     after, sends = frontend.step(node, event)
     job = _job_of(after, event.message, m.Consume)
     if job is None or job.page is None or job.view is None:
@@ -343,7 +343,7 @@ def _would_divide(job: Job, view: Topic) -> bool:
     99, m.View, client_runs.batch_for_two_ranges, answers.a_producer_is_told_where_its_records_are
 )
 def batch_follows_its_first_key(node: Frontend, event: Delivery[m.View]) -> Stepped | None:
-    """[TGT-61] A frontend sends a whole batch to the range of its first key."""
+    """[TGT-61] A frontend sends an entire batch to the range of its first key."""
     job = _job_of(node, event.message, m.Produce)
     if job is None or not _would_divide(job, event.message.topic):
         return None
@@ -400,7 +400,7 @@ def _overlooking(reason: m.Reason, stepped: Stepped) -> Stepped:
     operators.an_answer_on_health_is_true,
 )
 def health_ignores_a_silent_node(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a node has not answered."""
+    """[TGT-64] A health check reports healthy although a node has not replied."""
     return _overlooking(m.Reason.SILENT, frontend.step(node, event))
 
 
@@ -411,7 +411,9 @@ def health_ignores_a_silent_node(node: Frontend, event: Delivery[m.Inventory] | 
     operators.no_lost_disk_is_listed_after_a_yes,
 )
 def health_ignores_a_stale_vnode(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a vnode has missed a new disk or a retirement."""
+    """[TGT-64] A health check reports healthy although a vnode has missed a new disk or a
+    retirement.
+    """
     return _overlooking(m.Reason.BEHIND, frontend.step(node, event))
 
 
@@ -419,7 +421,7 @@ def health_ignores_a_stale_vnode(node: Frontend, event: Delivery[m.Inventory] | 
     104, m.Inventory | Tick, operator_runs.replaced_broker, operators.an_answer_on_health_is_true
 )
 def health_ignores_a_retired_broker(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a segment lists a retired broker."""
+    """[TGT-64] A health check reports healthy although a segment lists a retired broker."""
     return _overlooking(m.Reason.RETIRED, frontend.step(node, event))
 
 
@@ -430,7 +432,7 @@ def health_ignores_a_retired_broker(node: Frontend, event: Delivery[m.Inventory]
     operators.an_answer_on_health_is_true,
 )
 def health_ignores_a_lost_disk(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a segment lists a lost disk."""
+    """[TGT-64] A health check reports healthy although a segment lists a lost disk."""
     return _overlooking(m.Reason.LOST, frontend.step(node, event))
 
 
@@ -441,7 +443,7 @@ def health_ignores_a_lost_disk(node: Frontend, event: Delivery[m.Inventory] | Ti
     operators.an_answer_on_health_is_true,
 )
 def health_ignores_a_damaged_copy(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a listed copy is damaged."""
+    """[TGT-64] A health check reports healthy although a listed copy is damaged."""
     return _overlooking(m.Reason.DAMAGED, frontend.step(node, event))
 
 
@@ -452,7 +454,7 @@ def health_ignores_a_damaged_copy(node: Frontend, event: Delivery[m.Inventory] |
     operators.an_answer_on_health_is_true,
 )
 def health_ignores_a_short_copy(node: Frontend, event: Delivery[m.Inventory] | Tick) -> Stepped:
-    """[TGT-64] Health says yes although a listed copy ends below its seal."""
+    """[TGT-64] A health check reports healthy although a listed copy ends below its seal."""
     return _overlooking(m.Reason.SHORT, frontend.step(node, event))
 
 
@@ -485,6 +487,6 @@ def health_misses_a_new_vnode(node: Frontend, event: Delivery[m.Audited]) -> Ste
     service.health_says_yes_once_all_is_healed,
 )
 def health_waits_for_a_retired_broker(node: Frontend, event: Delivery[m.Audited]) -> Stepped:
-    """[TGT-64] A check of health takes the retired brokers for ones that are in service."""
+    """[TGT-64] A health check treats retired brokers as if they were not retired."""
     everyone = replace(event.message.membership, retired=frozenset())
     return frontend.hear_reply(node, replace(event.message, membership=everyone))

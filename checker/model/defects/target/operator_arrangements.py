@@ -46,14 +46,16 @@ def _spare(stage: Stage) -> Broker:
 
 @arranged(brokers=5)
 def opening_on_dead_brokers(stage: Stage) -> None:
-    """Two brokers are dead, and a frontend that suspects nobody asks for a head."""
+    """Two brokers are dead, and a frontend that suspects nobody asks for an active segment."""
     _kill_a_majority(stage)
     stage.begin(batch("a"))
 
 
 @arranged()
 def opening_on_lost_disks(stage: Stage) -> None:
-    """Two brokers have blank disks, and the vnode does not know that when it chooses a head."""
+    """Two brokers have empty disks, and the vnode does not know that when it chooses an active
+    segment.
+    """
     for broker in first_replicas(stage)[:2]:
         stage.do(LoseDisk(broker))
     stage.begin(batch("a"))
@@ -103,7 +105,7 @@ def failover_loses_a_large_tail(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def move_from_the_last_copy(stage: Stage) -> None:
-    """A move lists a spare that was just lost, in the place of the only whole copy."""
+    """A move lists a spare that was just lost, instead of the only complete copy."""
     primary, follower, short = acknowledge_without_one(stage)
     stage.roll(lose=kind("Fence", to=short))
     stage.coordinate(4, [primary], lose=kind("Tail", to=short), hold=kind("MoveReplica"))
@@ -115,7 +117,7 @@ def move_from_the_last_copy(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def sweep_with_old_reports(stage: Stage) -> None:
-    """A spare and a replica report whole copies, and lose them before a move lists the spare."""
+    """A spare and a replica report complete copies, and lose them before a move lists the spare."""
     primary, follower, _ = _seal_a_record(stage)
     stage.coordinate(3, [primary])
     stage.tick("c1", suspects=[primary], hold=kind(None, to="v1"))
@@ -210,7 +212,9 @@ def late_membership(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def handover_after_a_retirement(stage: Stage) -> None:
-    """A dead broker is retired, and health says yes. Then a new vnode opens a head."""
+    """A dead broker is retired, and a health check reports healthy. Then a new vnode opens an
+    active segment.
+    """
     dead = first_replicas(stage)[-1]
     stage.do(Stop(dead, is_final=True))
     stage.ask(RetireBroker(dead))
@@ -260,7 +264,9 @@ def health_with_a_dead_broker(stage: Stage) -> None:
 
 @arranged()
 def health_with_an_unknown_disk(stage: Stage) -> None:
-    """The vnode has not heard of a blank disk, and opens a head after a check of health."""
+    """The vnode has not heard of a new, empty disk, and opens an active segment after a health
+    check.
+    """
     stage.do(LoseDisk(first_replicas(stage)[-1]))
     stage.begin(CheckHealth())
     stage.begin(batch("a"), lose=kind("Formatted"))
@@ -296,7 +302,7 @@ def health_with_a_damaged_copy(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def late_move_after_a_yes(stage: Stage) -> None:
-    """A spare loses its disk, health says yes, and then a move to that disk arrives."""
+    """A spare loses its disk, a health check passes, and then a move to that disk arrives."""
     stage.coordinate(4, suspects=_seal_a_record(stage)[:1], hold=kind("MoveReplica"))
     stage.do(LoseDisk(_spare(stage)))
     stage.tick("v1")

@@ -42,7 +42,7 @@ def _listed_predecessor(node: Store, segment: Segment) -> Disk | None:
 
 @seeded(1, m.Fence, runs.roll_after_a_lost_disk, copies.no_acknowledged_record_lies_above_a_seal)
 def blank_store_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
-    """[TGT-9] A blank store answers a fence for the disk that it has replaced."""
+    """[TGT-9] A store with a new disk replies to a fence for the disk that it has replaced."""
     segment = event.message.segment
     lost = _listed_predecessor(node, segment)
     if lost is None:
@@ -52,7 +52,7 @@ def blank_store_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
 
 @seeded(2, Start, runs.roll_after_a_lost_disk, copies.no_acknowledged_record_is_lost)
 def blank_disk_has_an_old_id(node: Store, event: Start) -> Stepped:
-    """[TGT-1] A blank disk is formatted with the id of its broker's first disk."""
+    """[TGT-1] An empty disk is formatted with the id of its broker's first disk."""
     first = next(disk for disk in node.settings.first_disks if disk.broker == node.disk.broker)
     return store.step(node, replace(event, fresh_id=first.id))
 
@@ -73,7 +73,7 @@ def new_disk_is_not_reported(node: Store, event: Delivery[m.CheckDisk | m.Probe]
 
 @seeded(71, m.Probe, operator_runs.opening_on_lost_disks, service.every_valid_request_succeeds)
 def blank_disk_answers_a_probe(node: Store, event: Delivery[m.Probe]) -> Stepped:
-    """[TGT-55] A blank store answers a probe for the disk that it has replaced."""
+    """[TGT-55] A store with a new disk replies to a probe for the disk that it has replaced."""
     return node, (m.Send(event.sender, m.Present(event.message.disk, event.message.proposal)),)
 
 
@@ -143,7 +143,7 @@ def fenced_follower_confirms(node: Store, event: Delivery[m.Replicate]) -> Stepp
     copies.no_acknowledged_record_lies_above_a_seal,
 )
 def blank_follower_confirms(node: Store, event: Delivery[m.Replicate]) -> Stepped | None:
-    """[TGT-7] A blank store confirms records for the disk that it has replaced."""
+    """[TGT-7] A store with a new disk confirms records for the disk that it has replaced."""
     lost = _listed_predecessor(node, event.message.segment)
     if lost is None or event.message.span.start > event.message.segment.start:
         return None
@@ -223,7 +223,7 @@ def parts_share_an_id(node: Store, event: Delivery[m.Append]) -> Stepped | None:
 
 @seeded(13, m.Fence, runs.roll_after_damage, copies.no_acknowledged_record_lies_above_a_seal)
 def damaged_copy_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
-    """[TGT-9] A damaged copy answers a fence with what is left of it."""
+    """[TGT-9] A damaged copy replies to a fence with what is left of it."""
     segment = event.message.segment
     copy = node.copies.get(segment.id)
     if copy is None or copy.status is not m.Status.DAMAGED or node.disk not in segment.replicas:
@@ -293,7 +293,7 @@ def primary_serves_a_minority(node: Store, event: Delivery[m.Read]) -> Stepped |
 
 @seeded(17, m.Read, runs.read_at_a_long_copy, answers.a_page_has_what_its_cursor_passes)
 def read_passes_the_seal(node: Store, event: Delivery[m.Read]) -> Stepped | None:
-    """[TGT-15] A store serves its whole copy of a sealed segment, also above the seal."""
+    """[TGT-15] A store serves its entire copy of a sealed segment, also above the seal."""
     segment = event.message.segment
     copy = node.copies.get(segment.id)
     if copy is None or segment.seal is None:

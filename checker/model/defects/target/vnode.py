@@ -87,7 +87,7 @@ def replica_set_shrinks(node: Vnode, event: Delivery[Opening]) -> Stepped | None
 
 @seeded(42, Opening, runs.unfinished_split, listings.a_range_opens_after_its_ancestors_have_closed)
 def head_opens_beside_its_ancestor(node: Vnode, event: Delivery[Opening]) -> Stepped | None:
-    """[TGT-22] A range gets a head while one of its ancestors still has one."""
+    """[TGT-22] A range gets an active segment while one of its ancestors still has one."""
     if (wish := _wish_behind(node, event.message)) is None:
         return None
     name, _ = wish
@@ -181,7 +181,9 @@ def late_command_is_applied(node: Vnode, event: Delivery[m.Operate]) -> Stepped 
 
 @seeded(49, m.Operate, runs.plain_requests, answers.what_is_confirmed_as_closed_takes_no_records)
 def command_is_confirmed_before_the_seal(node: Vnode, event: Delivery[m.Operate]) -> Stepped | None:
-    """[TGT-31] A command is confirmed while a range that it has retired still has a head."""
+    """[TGT-31] A command is confirmed while a range that it has retired still has an active
+    segment.
+    """
     request, name = event.message.request, name_in(event.message.command)
     after, _ = vnode.step(node, event)
     if not _has_applied(node, after, name):
@@ -256,7 +258,7 @@ def _as_if_answered(node: Vnode, presents: Iterable[m.Present], now: int) -> Ste
     78, m.OpenSegment, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds
 )
 def head_opens_without_a_probe(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
-    """[TGT-54] A vnode opens a head without asking whether its disks are there."""
+    """[TGT-54] A vnode opens an active segment without asking whether its disks are there."""
     after, sends = vnode.step(node, event)
     hoped = [m.Present(it.disk, it.proposal) for _, it in sends if isinstance(it, m.Probe)]
     return _as_if_answered(after, hoped, event.now) if hoped else None
@@ -264,7 +266,7 @@ def head_opens_without_a_probe(node: Vnode, event: Delivery[m.OpenSegment]) -> S
 
 @seeded(79, m.Present, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
 def one_answer_opens_a_head(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
-    """[TGT-55] A vnode opens a head as soon as one of its disks has answered."""
+    """[TGT-55] A vnode opens an active segment as soon as one of its disks has replied."""
     proposal = _proposal_for(node, event.message)
     return None if proposal is None else vnode.open_head(node, proposal, event.now)
 
@@ -290,7 +292,7 @@ def restart_reuses_proposal_numbers(node: Vnode, _event: Start) -> Stepped:
     listings.a_range_opens_after_its_ancestors_have_closed,
 )
 def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
-    """[TGT-55] A proposed head opens although a command has changed its topic in the meantime."""
+    """[TGT-55] A proposed segment opens although a command has since changed its topic."""
     proposal = _proposal_for(node, event.message)
     after, sends = vnode.step(node, event)
     if proposal is None or _proposal_for(after, event.message) is not None:
@@ -307,14 +309,14 @@ def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped 
 
 @seeded(83, Tick, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
 def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
-    """[TGT-56] A vnode waits for ever for the disks of a proposed head."""
+    """[TGT-56] A vnode waits for ever for the disks of a proposed active segment."""
     after, sends = vnode.step(replace(node, proposals=Map()), event)
     return replace(after, proposals=node.proposals), sends
 
 
 @seeded(121, Tick, operator_runs.racks_miss_their_probes, service.every_valid_request_succeeds)
 def silent_broker_stays_avoided(node: Vnode, event: Tick) -> Stepped:
-    """[TGT-56] A vnode avoids a broker for ever, once it has not answered a proposal."""
+    """[TGT-56] A vnode avoids a broker for ever, once it has not replied a proposal."""
     after, sends = vnode.step(node, event)
     return replace(after, avoided=node.avoided | after.avoided), sends
 
@@ -329,7 +331,7 @@ def silent_broker_stays_avoided(node: Vnode, event: Tick) -> Stepped:
     answers.a_producer_is_told_where_its_records_are,
 )
 def brief_view_hides_its_gaps(node: Vnode, event: Delivery[m.Fetch]) -> Stepped:
-    """[TGT-57] A brief view does not say how many segments it leaves out."""
+    """[TGT-57] A partial view does not say how many segments it leaves out."""
 
     def uncounted(topic: Topic) -> Topic:
         return with_logs(topic, lambda _, log: replace(log, omitted=0))
