@@ -55,7 +55,9 @@ SENTENCES = {
         "the fence of a pending roll is sent again once its retry window has passed"
     ),
     "an_owed_roll_is_kept": "a pending roll is not forgotten",
-    "no_cursor_passes_a_promised_record": "no cursor silently passes an acknowledged record",
+    "no_cursor_passes_a_promised_record": (
+        "no cursor silently passes a record that was acknowledged or delivered"
+    ),
     "no_expired_head_survives_a_refresh": (
         "after a refresh, no expired segment is still cached as active"
     ),

@@ -61,7 +61,7 @@ class Driver:
                 ranges = topic.metadata.ranges
                 self.roots.update((each, min(ranges)) for each in ranges if each not in self.roots)
         for breach in self.judge.observe(played) if self.judge else ():
-            raise AssertionError(f"{breach.harm}. This breaks {breach.invariant}.")
+            raise AssertionError(f"{breach.harm}. This violates {breach.invariant}.")
 
     def _receive(self, response: Response) -> None:
         request, pending = self._pending.get(response.request.client, (None, None))

@@ -74,7 +74,7 @@ def _describe_reading(it: answers.Consumed) -> str:
         parts.append(f"gets {got or 'nothing'}{skips} from {source} and {ENDINGS[stream.ended]}")
     owed = (it.due | it.promised) - it.expired
     if missing := sorted({each.value for each in owed}.difference(_delivered(it))):
-        parts.append(f"lacks the acknowledged {_values(missing)}")
+        parts.append(f"lacks the expected {_values(missing)}")
     return "; it ".join(parts) or "finds no range"
 
 
@@ -94,7 +94,7 @@ def _describe_missing(it: answers.Consumed) -> str:
 def _describe_passing(it: answers.Consumed) -> str:
     holds = harm.no_cursor_passes_a_promised_record
     passed = (each for each in it.promised if not holds(replace(it, promised=frozenset({each}))))
-    return f"has moved past the acknowledged {_stored(passed)}, without the record or a skip for it"
+    return f"has moved past the expected {_stored(passed)}, without the record or a skip for it"
 
 
 def _describe_untold_loss(it: answers.Consumed) -> str:

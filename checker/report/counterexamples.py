@@ -54,7 +54,7 @@ def _trace_lines(
     yield from step_lines([step.label for step in steps], details, loop=trace.loop)
     if trace.remark:
         yield trace.remark
-    where = "This breaks" if trace.moves else "The initial state breaks"
+    where = "This violates" if trace.moves else "The initial state violates"
     yield f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
     if command is not None:
         yield f"See it again: {command}"

@@ -42,7 +42,7 @@ def test_a_violation_is_shown_before_a_larger_scope_is_searched(check):
     code, out, err = check([scope("large", 9), scope("small", 2, limit=1), scope("next", 3, 1)])
 
     assert code == Exit.BROKEN
-    assert err.index("This breaks below_1 [T-1]") < err.index("<large>")
+    assert err.index("This violates below_1 [T-1]") < err.index("<large>")
     assert err.count(" 1. 0 goes up") == 1
     assert "broken: searched 3 scopes" in out
 

@@ -123,7 +123,7 @@ def test_the_repaired_protocol_is_not_said_to_hold_if_a_hole_occurs_in_it():
         passed_lines([(replace(scope, name="toy-repaired"), search(scope.build()))], None)
     )
 
-    assert "breaks no invariant" not in said
+    assert "violates no invariant" not in said
     assert line_with("repaired protocol", said).endswith("closed-head")
 
 
@@ -324,7 +324,7 @@ def test_recording_comes_with_a_warning_if_a_hole_excuses_more_than_on_record(
 
     before, _, _ = said.partition(f"malachi-model check {name} --record\n")
     assert (code, before != said) == (Exit.BROKEN, True)
-    assert ("more runs do harm" in before) == (more > 0)
+    assert ("more runs trigger known bugs" in before) == (more > 0)
     golden("check", said[said.index("\n") :])
 
 

@@ -113,7 +113,7 @@ def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
 
     assert text_code == Exit.BROKEN
     golden("check", text)
-    assert text.count("This breaks below_9") == 3
+    assert text.count("This violates below_9") == 3
     assert len(report["scopes"][0]["traces"]) == 4  # type: ignore[index] # the schema has it
 
 
@@ -124,7 +124,7 @@ def test_walks_that_break_nothing_say_that_this_proves_nothing(
 
     said = capsys.readouterr()
     assert code == Exit.OK
-    assert "roll: unbroken, 3 walks, " in said.out
+    assert "roll: unbroken, 3 random runs, " in said.out
     golden("simulate", said.out)
     assert not said.err
 

@@ -185,7 +185,7 @@ def test_remedies_that_are_tried_nowhere_do_not_pass(monkeypatch, capsys):
     monkeypatch.setattr(findings, "remedy_scopes", lambda _: ())
 
     assert run(["findings", "--remedies", "F14"]) == 5
-    assert "0 worlds searched" in capsys.readouterr().out
+    assert "0 scopes searched" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,7 @@ def test_a_run_goes_on_after_a_broken_rule_to_show_the_harm(check):
     without = check(LONG_SEAL, ROLL, "--without", SEALED)
 
     assert f"broken: {SEALED}" in said
-    assert harm_of(said).startswith("in an audit after this run, a consumer ")
+    assert harm_of(said).startswith("in the final check after this run, a consumer ")
     assert f"broken: {SEALED}" not in without
 
 
@@ -89,9 +89,9 @@ def test_a_hole_is_marked_in_its_own_script_unless_an_edit_has_changed_the_run(c
     assert run(["check", "client-quiet-range"]) == Exit.BROKEN
     said = check(edit, "client-quiet-range")
 
-    assert "The hole expired-range opens here" in capsys.readouterr().out
-    assert "The hole" not in said
-    assert "known finding" not in said
+    assert "triggers the known bug expired-range" in capsys.readouterr().out
+    assert "triggers the known bug" not in said
+    assert "known counterexample" not in said
 
 
 def test_shrinking_changes_nothing_before_an_act_that_no_state_offers():

@@ -99,7 +99,7 @@ def test_a_search_in_a_file_is_tried_too(copy):
         done = copy.run("check", "search.toml")
 
     assert done.returncode == Exit.BROKEN
-    assert "only your edit breaks this invariant" in done.stdout
+    assert "violated only with your edit" in done.stdout
 
 
 def test_a_search_whose_runs_are_not_tried_says_so(copy):
@@ -108,7 +108,7 @@ def test_a_search_whose_runs_are_not_tried_says_so(copy):
         done = copy.run("check", "search.toml", "--without", "every_loss_is_told")
 
     assert done.returncode == Exit.OK
-    assert re.search(r"not every run .* recorded rules in:\s+mine", done.stderr)
+    assert re.search(r"not tried again on the recorded rules, in:\s+mine", done.stderr)
 
 
 def test_a_random_run_that_a_hole_excuses_wrongly_fails_and_is_shrunk(copy):
@@ -183,7 +183,7 @@ def test_a_module_that_the_record_lacks_is_not_taken_from_the_edited_rules(copy)
                 part.writestr(name, whole.read(name))
         done = copy.run("check", HALF_READ)
 
-    assert "the recorded rules cannot play" in done.stderr
+    assert "some runs cannot be replayed" in done.stderr
 
 
 def test_the_repair_decides_if_the_recorded_rules_cannot_play_a_run(copy):
@@ -196,7 +196,7 @@ def test_the_repair_decides_if_the_recorded_rules_cannot_play_a_run(copy):
         done = copy.run("check", HARMED_BY_A_HOLE)
 
     assert done.returncode == Exit.OK
-    assert done.stderr.count("the recorded rules cannot play") == 1
+    assert done.stderr.count("some runs cannot be replayed") == 1
 
 
 def test_a_damaged_record_is_named_in_one_line(copy):

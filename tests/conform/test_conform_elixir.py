@@ -195,7 +195,7 @@ def refusal(code, capsys):
     """The one line with which a run ended before its first scenario."""
     said, complaints = capsys.readouterr()
     assert (code, said, complaints.count("\n")) == (Exit.USAGE, "", 1), said + complaints
-    assert complaints.endswith("no broker was judged\n")
+    assert complaints.endswith("no broker was tested\n")
     return complaints
 
 

@@ -418,4 +418,4 @@ def test_a_profile_that_stays_at_l0_names_a_scenario_that_fails_at_l1(capsys):
         f"only L0 in roll, because of a wrong reply in {scenario} (see it with --level L1)" in said
     )
     assert f"{scenario}: fail/reply" in printed("--level", "L1")
-    assert "only L0 was judged" in printed("--level", "L0")
+    assert "only L0 was tested" in printed("--level", "L0")

@@ -251,7 +251,7 @@ def test_both_judges_notice_a_faulty_role():
 
     assert plain.judge().outcome == "failed"
     assert "lost" in str(plain.judge())
-    with pytest.raises(AssertionError, match="This breaks"):
+    with pytest.raises(AssertionError, match="This violates"):
         checked.consume("t")
 
 

@@ -317,7 +317,7 @@ def test_beside_stray_files_every_file_is_judged_or_named(typed, tmp_path, logs,
 
     code, out, err = typed("judge", strays[0], *logs, *others, strays[1])
 
-    headings = "".join(line for line in out.splitlines() if ": judged as " in line)
+    headings = "".join(line for line in out.splitlines() if ": checked as " in line)
     assert code in {Exit.BROKEN, Exit.USAGE}
     for each in (*strays, *logs, *others):
         assert str(each) in out + err
@@ -352,7 +352,7 @@ def test_the_report_says_which_required_checks_passed(typed, tmp_path, golden, o
 
     (passed,) = (line for line in out.splitlines() if "passed" in line)
     assert (code, "lengths" in passed, other in passed) == (exit_code, True, exit_code == 0)
-    assert out.count("nothing judged") == bool(exit_code)
+    assert out.count("nothing checked") == bool(exit_code)
     golden("judge", out)
 
 

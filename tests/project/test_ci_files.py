@@ -158,7 +158,7 @@ def last_step(folder, ended=0, script="printf '%s\\n' \"$@\"", **given):
     ("program", "code", "words"),
     [
         ("-m malachi_model.checker conform serve --role store", 0, "the store passes 1 run"),
-        ("store.py", 1, "This breaks TGT-1"),
+        ("store.py", 1, "This violates TGT-1"),
         ("-c 'input(); exit(\"<b>gone\")'", 1, "ended with exit code 1"),
     ],
     ids=["passes", "fails", "dies"],

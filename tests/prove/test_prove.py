@@ -109,7 +109,7 @@ def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[st
     searched = {name: len(law["scopes"]) for name, law in found.items() if not law["is_proved"]}
     assert searched["what_the_membership_says_is_taken_over"] > 0
     for name, count in searched.items():
-        where = {0: "for findings", 1: "in 1 scope"}.get(count, f"in {count} scopes")
+        where = {0: "for known bugs", 1: "in 1 scope"}.get(count, f"in {count} scopes")
         assert said[name].endswith(f" searched {where}")
 
 

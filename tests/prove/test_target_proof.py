@@ -191,7 +191,7 @@ def test_a_part_of_the_proof_is_not_the_theorem(capsys):
     said = capsys.readouterr()
     assert "UNKNOWN the theorem: it needs the other" in said.out
     assert "unknown: 1 of 1 chosen obligation holds" in said.out
-    assert f"1 of {len(obligations())} obligations to prove; the whole proof takes" in said.err
+    assert f"1 of {len(obligations())} obligations to prove; the full proof takes" in said.err
 
 
 def test_a_role_and_an_event_choose_that_event_at_that_role():

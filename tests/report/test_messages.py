@@ -130,8 +130,8 @@ def test_the_legend_explains_only_the_words_and_arrows_that_occur():
     scene = diagram_of_finding("F60")
     whole, start = legend_of(scene), legend_of(replace(scene, steps=scene.steps[:2]))
 
-    assert start == 'r0.s0 is segment 0 of range 0. "a0" is a record. A dashed arrow is an answer.'
-    assert all(it in whole for it in ("A view", "A head", "A counter", "A hole", "things settle"))
+    assert start == 'r0.s0 is segment 0 of range 0. "a0" is a record. A dashed arrow is a reply.'
+    assert all(it in whole for it in ("A view", "A counter", "known bug", "things settle"))
     assert not any(it in whole for it in ("horizon", "coordinator", "cross"))
 
 
@@ -223,7 +223,7 @@ def test_the_explorer_shows_the_messages_the_mark_and_the_diagram_so_far():
     screen = handle_request(ScreenRequest("F60", at=3, draw=True))
 
     assert screen.messages == [*diagram_of_finding("F60").steps[2].lines()]
-    assert screen.flags == {3: "⚠ opens the hole refused-command"}
+    assert screen.flags == {3: "⚠ triggers the known bug refused-command"}
     assert "segment_exists" in screen.diagram
     assert "things settle" not in screen.diagram
     assert not handle_request(ScreenRequest("F60", at=3)).diagram

@@ -55,7 +55,7 @@ def test_each_blind_defect_of_the_benchmark_fits_the_roles():
 def test_a_named_defect_is_shown_and_saved_as_a_case_that_breaks_again(tmp_path, capsys):
     assert run(["defects", "minority-acknowledges", "--out", str(tmp_path)]) == Exit.OK
     said = capsys.readouterr().out
-    assert "\nThis breaks no_acknowledged_record_is_lost: " in said
+    assert "\nThis violates no_acknowledged_record_is_lost: " in said
     assert said.endswith("1 defect, 0 survivors\n")
 
     assert run(["run", str(tmp_path / "T05.toml")]) == Exit.OK

@@ -56,10 +56,10 @@ def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
         assert side.verdict == "More disks or copies were lost than the protocol survives"
         assert (side.is_excused, side.violations) == (True, [])
         assert f"t/r0/s0: {3 - len(brokers)} of 3" in side.notes[0]
-        assert "promises do not hold" in side.notes[1]
-        assert "service is not due" in side.notes[1]
+        assert "guarantees do not apply" in side.notes[1]
+        assert "liveness is not required" in side.notes[1]
         (law,) = (each for each in side.laws if each.startswith("No acknowledged record is lost"))
-        assert "not promised" in law
+        assert "not guaranteed" in law
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ def test_a_saved_run_says_if_it_has_lost_most_copies(brokers, is_told, tmp_path,
 
     said = capsys.readouterr().out
     assert ("Intact copies of t/r0/s0: 0 of 3" in said) == is_told
-    assert ("service is not due" in said) == is_told
+    assert ("liveness is not required" in said) == is_told
 
 
 @pytest.mark.slow
@@ -81,7 +81,7 @@ def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request()
 
     assert healed.sides[0].verdict.startswith("The cluster serves and heals")
     assert not healed.sides[0].is_excused
-    assert not any("not promised" in each for each in healed.sides[0].laws)
+    assert not any("not guaranteed" in each for each in healed.sides[0].laws)
     assert any("MoveReplica of t/r0/s0" in each for each in healed.messages)
     assert "p1.1: produce 1 record to t, key a => stored at offset 0 of t/r0\n" in picture(healed)
     assert choose(healed, "ms pass").sides[0].verdict == "No invariant is broken"
@@ -101,7 +101,7 @@ def test_service_is_not_due_until_the_stopped_nodes_restart(nodes):
     stopped = choose(after_losing(), *(f"{each} crashes" for each in nodes), "the faults end")
     restarted = choose(stopped, *(f"{each} restarts" for each in nodes), "the faults end")
 
-    assert stopped.sides[0].verdict.startswith("Service is not due")
+    assert stopped.sides[0].verdict.startswith("Liveness is not required")
     assert stopped.sides[0].is_excused
     assert " ".join(nodes) in stopped.sides[0].notes[-1]
     assert restarted.sides[0].verdict.startswith("The cluster serves and heals")

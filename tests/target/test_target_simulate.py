@@ -71,7 +71,7 @@ def test_verbose_has_a_row_for_each_race_for_service_and_for_costs(capsys):
     causes = reported(capsys, "--walks", "1")[1]["sampled"]["costs"]
 
     assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "service", "sent", *causes]
-    assert "1 random run of the target protocol broke no invariant" in lines[-2]
+    assert "1 random run of the target protocol violated no invariant" in lines[-2]
 
 
 def test_a_request_is_charged_with_all_that_it_causes():
@@ -98,7 +98,7 @@ def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkey
     said = capsys.readouterr().out
     code, report = reported(capsys)
 
-    assert "This breaks a_producer_is_told_where_its_records_are: " in said
+    assert "This violates a_producer_is_told_where_its_records_are: " in said
     assert f"simulate --protocol target --seed {report['sampled']['failing_seed']} " in said
     assert code == Exit.BROKEN
     assert len(report["trace"]["steps"]) < 15

@@ -43,7 +43,7 @@ def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
         "7. f1 -> b1: Append p1.1 to t/r0/s0",
         "8. b1 -> f1: Stored p1.1 at offset 0 of t/r0/s0",
         "It sends f1 -> p1: Response p1.1, stored at offset 0 of t/r0",
-        "This breaks a_law: it is lost.",
+        "This violates a_law: it is lost.",
     ]
 
 

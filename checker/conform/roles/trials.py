@@ -73,7 +73,7 @@ class Failure:
     @property
     def title(self) -> str:
         """What is broken, and how, in one line."""
-        return f"This breaks {self.rule}: {self.harm}."
+        return f"This violates {self.rule}: {self.harm}."
 
     def lines(self) -> Iterator[str]:
         """Yield the cluster, the steps and the harm."""

@@ -476,4 +476,4 @@ def harm_lines(played: Sequence[Played], breaches: Sequence[Breach]) -> Iterator
     """Yield the breaches of a run's last step, after the answers that this step sends."""
     if played and breaches:
         yield from (f"It sends {answer}" for answer in answers_of(played[-1]))
-    yield from (f"This breaks {each.invariant}: {printable(each.harm)}." for each in breaches)
+    yield from (f"This violates {each.invariant}: {printable(each.harm)}." for each in breaches)

@@ -40,9 +40,9 @@ class Counts(NamedTuple):
     findings: tuple[str, ...]
 
     def __str__(self) -> str:
-        but_for = f", but for {' '.join(self.findings)}" if self.findings else ""
+        but_for = f", except for {' '.join(self.findings)}" if self.findings else ""
         if not self.met:
-            return f"{self.judged} breaches"
+            return f"{self.judged} violations"
         return f"{self.judged} cases, {self.met} with the precondition{but_for}"
 
 

@@ -86,7 +86,7 @@ def test_a_failure_of_a_process_is_saved_and_played_again(tmp_path, capsys):
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
     assert "f1 restarts" in said
-    assert "This breaks" in (tmp_path / "junit.xml").read_text("utf-8")
+    assert "This violates" in (tmp_path / "junit.xml").read_text("utf-8")
     again = shlex.split(re.search("again: malachi-model (.*)", said)[1])
     assert run(again) == Exit.BROKEN
     assert run([*again[: again.index("--")], "--reference"]) == Exit.OK
@@ -194,7 +194,7 @@ def test_a_skeleton_speaks_the_protocol_and_fails_by_a_rule(role, tmp_path, caps
 
     assert run(["conform", "run", *options, "--", sys.executable, "-S", str(file)]) == Exit.BROKEN
 
-    assert "This breaks" in capsys.readouterr().out
+    assert "This violates" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("role", ROLES)
@@ -210,12 +210,12 @@ def test_the_page_of_a_role_keeps_text_as_text_and_fits_the_limit():
     text = "```\n<b>[a](b) \x1b[2J\n# *c*"
     long = ["\N{GRINNING FACE}" * 1_000] * 1_000
 
-    page = markdown_report("the store fails", [*long, text, "This breaks TGT-1"])
+    page = markdown_report("the store fails", [*long, text, "This violates TGT-1"])
 
     kinds = [
         each.type for each in MarkdownIt().parse(page) if each.level == 0 and each.nesting >= 0
     ]
     assert kinds == ["heading_open", "paragraph_open", "fence"]
     assert "\x1b" not in page
-    assert "This breaks TGT-1" in page
+    assert "This violates TGT-1" in page
     assert len(page.encode()) < MOST_BYTES

@@ -135,7 +135,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_law_and_step(
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
     assert f"  step {step} breaks {law} [{clause}]: " in said
-    assert f"known finding {finding} " in said
+    assert f"known counterexample {finding} " in said
     assert run_case(load_case(INCIDENTS / f"{name}.toml")).broken[0].law == law
 
 

@@ -114,4 +114,4 @@ def test_the_run_that_explains_an_invariant_of_harm_can_be_seen_again(law, capsy
     told = capsys.readouterr().out
 
     assert run(re.search("See it again: malachi-model (.*)", told)[1].split()) == Exit.OK
-    assert f"This breaks {law}" in capsys.readouterr().out
+    assert f"This violates {law}" in capsys.readouterr().out

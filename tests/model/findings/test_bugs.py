@@ -97,8 +97,8 @@ def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
 def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
     assert bug_row(bug)[-1] == "none"
     assert bug.name in list(plan_lines())[-1]
-    assert facts_of(bug)["The repair"].startswith("No repair closes it.")
-    assert "No repair closes it." in bug_report(bug, None)
+    assert facts_of(bug)["The repair"].startswith("No repair fixes it.")
+    assert "No repair fixes it." in bug_report(bug, None)
     assert "Recommendation" not in bug_report(bug, None)
 
 
@@ -139,13 +139,13 @@ def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, gol
 
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
     assert run(["findings", "short-set"]) == 0
-    assert "This breaks a promise" in capsys.readouterr().out
+    assert "This violates the property" in capsys.readouterr().out
 
     harmless = replace(BUGS["short-set"], model_run="run:steps=1: f1 produces a0 at once")
     monkeypatch.setitem(SUBJECTS, "short-set", harmless)
 
     assert run(["findings", "short-set"]) == 1
-    assert "its run breaks no promise" in capsys.readouterr().err
+    assert "its run violates no property" in capsys.readouterr().err
 
 
 @pytest.mark.slow
@@ -301,7 +301,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert [run(shlex.split(each)) for each in commands] == codes
     shown = capsys.readouterr().out
     assert all(each in shown for each in re.findall(r"(?m)^\d+\. .*", steps))
-    assert "holds but for" not in shown
+    assert "holds except for" not in shown
 
 
 @pytest.mark.slow

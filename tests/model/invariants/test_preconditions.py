@@ -90,14 +90,14 @@ def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(
 @pytest.mark.slow
 def test_every_law_says_when_it_speaks() -> None:
     """In words and as a function; a law that says nothing cannot be bound to a world."""
-    with pytest.raises(AssertionError, match="does not say when it speaks"):
+    with pytest.raises(AssertionError, match="has no precondition"):
         premise_of(lambda: True)
     silent = [
         *(law.name for scope in DEFAULT for law in scope.build().laws if law.speaks is None),
         *(law.name for scope in DEFAULT for law in scope.build().step_laws if law.speaks is None),
     ]
     assert silent == []
-    assert premises()["an_owed_roll_is_kept"].words == "a roll was owed before"
+    assert premises()["an_owed_roll_is_kept"].words == "a roll was pending before"
 
 
 @pytest.mark.slow
@@ -214,7 +214,7 @@ def test_an_explanation_says_when_a_law_speaks_and_where_it_is_idle() -> None:
 
     facts = dict(found.facts)
 
-    assert facts["it applies"] == "where a roll was owed before"
+    assert facts["it applies"] == "where a roll was pending before"
     assert facts["but not in"].endswith(": " + why_vacuous("roll", "an_owed_roll_is_kept"))
     assert dict(always.facts)["it applies"] == "always"
 

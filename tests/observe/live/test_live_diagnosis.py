@@ -100,7 +100,7 @@ def test_the_report_begins_with_the_cause_and_its_figures_add_up(mixed):
         "likeliest cause: records that were stored are dropped or hidden later (2 gone after it"
         " was read, from second 7.5 on); faults at the time: kill for 2 of the 2"
     )
-    assert any(each.startswith("judged: 5 of 7 acknowledged records delivered") for each in others)
+    assert any(each.startswith("checked: 5 of 7 acknowledged records delivered") for each in others)
     assert "2 acknowledged and not delivered: 1 lost, 1 undecided or in reported skips" in others
     assert "4 lost: 1 never delivered, 1 skipped by a reader, 2 gone after it was read" in others
     assert live_report.markdown_report(mixed).splitlines()[2].startswith("- likeliest cause: ")

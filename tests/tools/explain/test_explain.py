@@ -62,13 +62,13 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
     assert said.startswith("D09 SEAL-KEEPS-MAX\n")
     for words in (
         "the defect a seal only raises the offset counter, instead of setting it",
-        "the clause    ROL-6 ",
+        "the rule      ROL-6 ",
         "the property  S9: A frontend's offset counter changes only",
         "record_seal: Seal a segment at its fenced end",
         "changed code  checker/model/defects/rolling.py:",
         "3. f1's fence closes s0 at 0\n     f1 to b3: fence r0.s0\n",
         "\n     s0 at its primary  nothing  ->  no record from 0",
-        "This breaks a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
+        "This violates a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
         "See it again: malachi-model defects D09",
         "\nsequenceDiagram\n",
     ):
@@ -297,7 +297,7 @@ def test_all_findings_have_a_law_that_is_known() -> None:
 def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_clauses(form, capsys):
     said = explained("F60", form, capsys)
 
-    parts = ("what goes wrong", "what users see", "1. f2 hears", "This breaks", "REP-1", "PLC-15")
+    parts = ("what goes wrong", "what users see", "1. f2 hears", "This violates", "REP-1", "PLC-15")
     places = [said.index(each) for each in parts]
     assert places == sorted(places)
 

@@ -30,7 +30,7 @@ def assert_opens_with_its_run(bug):
 
     assert screen.title == f"{bug.name}: {bug.title}"
     if bug.hole:
-        assert f"shortest run of the bug's finding {status_of(bug.hole).finding}:" in screen.about
+        assert f"the bug's shortest counterexample, {status_of(bug.hole).finding}:" in screen.about
         assert f"findings {bug.name}" in screen.about
     assert end.notices == []
     assert end.sides[0].violations

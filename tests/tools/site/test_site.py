@@ -281,7 +281,7 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(
 ):
     said = (whole.parent / "stderr").read_text()
 
-    assert "tests of each clause are left out" in said
+    assert "tests of each rule are left out" in said
     assert "links to" not in said
     assert "WARNING" not in said
     assert broken_links(whole) == []

@@ -193,9 +193,7 @@ def repeated_refusal(stage: Stage) -> None:
 
 @arranged()
 def repeated_opening(stage: Stage) -> None:
-    """A request for an active segment arrives again, when the batch is stored and the topic is
-    sealed.
-    """
+    """A request to open a segment arrives again, after the batch is stored and the topic sealed."""
     stage.begin(batch("a"), repeat=kind("OpenSegment"), lose=kind("Stored"))
     stage.ask(SealTopic(TOPIC), "f2")
     stage.release()

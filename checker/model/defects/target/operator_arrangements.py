@@ -53,9 +53,7 @@ def opening_on_dead_brokers(stage: Stage) -> None:
 
 @arranged()
 def opening_on_lost_disks(stage: Stage) -> None:
-    """Two brokers have empty disks, and the vnode does not know that when it chooses an active
-    segment.
-    """
+    """Two brokers have empty disks, which the vnode does not know when it places a segment."""
     for broker in first_replicas(stage)[:2]:
         stage.do(LoseDisk(broker))
     stage.begin(batch("a"))
@@ -212,9 +210,7 @@ def late_membership(stage: Stage) -> None:
 
 @arranged(brokers=4)
 def handover_after_a_retirement(stage: Stage) -> None:
-    """A dead broker is retired, and a health check reports healthy. Then a new vnode opens an
-    active segment.
-    """
+    """A dead broker is retired, and a health check passes. Then a new vnode opens a segment."""
     dead = first_replicas(stage)[-1]
     stage.do(Stop(dead, is_final=True))
     stage.ask(RetireBroker(dead))
@@ -264,9 +260,7 @@ def health_with_a_dead_broker(stage: Stage) -> None:
 
 @arranged()
 def health_with_an_unknown_disk(stage: Stage) -> None:
-    """The vnode has not heard of a new, empty disk, and opens an active segment after a health
-    check.
-    """
+    """The vnode has not heard of a new, empty disk, and opens a segment after a health check."""
     stage.do(LoseDisk(first_replicas(stage)[-1]))
     stage.begin(CheckHealth())
     stage.begin(batch("a"), lose=kind("Formatted"))

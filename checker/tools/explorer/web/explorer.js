@@ -274,7 +274,7 @@ function showSteps({ labels, at, breaking, noted, flags }) {
   labels.forEach((label, step) => {
     const own = flags[step] ? ` ${flags[step]}` : "";
     const flag = own + (/[✗≠]/.test(own) ? "" :
-      breaking.includes(step) ? " ✗ breaks an invariant" : noted.includes(step) ? " ≠ not as the case says" : "");
+      breaking.includes(step) ? " ✗ violates an invariant" : noted.includes(step) ? " ≠ not as the case says" : "");
     if (rows[step]?.textContent !== `${step}${label}${flag}`) {
       const words = [make("small", String(step)), make("span", label, flag && make("b", flag))];
       fill(rows[step] ?? $("steps").appendChild(make("li")), button(words, () => go({ at: step })));
