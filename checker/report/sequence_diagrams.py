@@ -51,6 +51,7 @@ TERMS = {
     r"\br(\d+)\.s(\d+)": r"\g<0> is segment \2 of range \1.",
     r'"[\w.]+"': r"\g<0> is a record.",
     r"\bview\b": "A view is a frontend's cached copy of the control plane.",
+    r"\bhead\b": "A head is an active segment, the one to which a frontend appends.",
     r"\bcounter": "A counter is the offset that a frontend expects a range's next record to get.",
     r"\bhorizon": "The read horizon is the offset below which a frontend lets consumers read.",
     "recovery|seed_range": "In a recovery, a frontend asks brokers where a range ends.",
