@@ -5,6 +5,9 @@
 RELEASE is a checkout of the released commit, and FOLDER is its new folder in `tests/data/released`.
 Everything is asked of the release's own code. The files that it wrote for users (`files.tgz`) and
 its options (`options.json`) are added by hand.
+
+The part `archive` is written only if it is named. It freezes the release's revision of the target
+protocol, and its FOLDER is `checker/versions/released`.
 """
 
 import ast
@@ -13,12 +16,14 @@ import inspect
 import json
 import subprocess
 import sys
+from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
 from importlib import import_module
 from pathlib import Path
 from random import Random
+from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 import yaml
 
@@ -33,15 +38,20 @@ from malachi_model.checker.model.network.codecs import BRIEF, WIRE, Step
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.random_runs import play_seed
 from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.tools.explorer.lessons import target_lessons
+from malachi_model.checker.tools.explorer.links import ExplorerError
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
-from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.explorer.subjects import SPECIFIED, catalog
+from malachi_model.checker.tools.explorer.target_lessons import open_lesson
+from malachi_model.checker.tools.explorer.target_walk import open_target
 from malachi_model.checker.tools.site import manual
 from malachi_model.reference.target.messages import Message
 from tests.support.releases import fields_of, hash_of_sent, row_of_link
 
 PUBLIC_IN_CHECKER = ("checker.search.model", "checker.search.explore", "checker.world.scopes")
+DEFECTS = "checker/model/defects/target"
 SEEDS = range(40)
 STEPS_AFTER_A_STORED_RUN = 5
 
@@ -141,6 +151,39 @@ def target_runs():
     }
 
 
+def stored_runs():
+    """Return the cluster and the steps that each name of the target opens in the explorer."""
+    names = ("target", *(each.name for each in (*TARGET_SCOPES, *TARGET_DEFECTS)))
+    subjects = {name: open_lesson(name) for name in target_lessons()}
+    for name in names:
+        with suppress(ExplorerError):  # then no link has this name
+            subjects[name.lower()] = open_target(name, "")
+    return {
+        name: {
+            "title": subject.title,
+            "about": subject.about,
+            "defect": None if subject.rule == SPECIFIED else subject.rule,
+            "layout": BRIEF.of(Layout).encode(subject.layout),
+            "steps": [BRIEF.of(Step).encode(step) for step in subject.recorded],
+        }
+        for name, subject in subjects.items()
+    }
+
+
+def write_archive(folder):
+    """Write the text of the roles and their defects, with the runs that links refer to."""
+    files = [*INSTALLED.glob("reference/**/*.py"), *INSTALLED.glob(f"{DEFECTS}/*.py")]
+    texts = {
+        file.relative_to(INSTALLED).as_posix(): file.read_bytes()
+        for file in sorted(files)
+        # The arranged runs need the release's checker. The stored runs take their place.
+        if file.stem != "__init__" and not file.stem.endswith("arrangements")
+    }
+    with ZipFile(folder / f"revision{LATEST}.zip", "x") as archive:
+        for name, text in {**texts, "stored_runs.json": json.dumps(stored_runs())}.items():
+            archive.writestr(ZipInfo(name), text, ZIP_DEFLATED)  # a `ZipInfo` has no date
+
+
 PARTS = {
     "modules.txt": lambda: modules_in("checker"),
     "manual.txt": lambda: sorted(
@@ -163,6 +206,9 @@ def main(folder, *parts):
     folder = Path(folder)
     folder.mkdir(exist_ok=True)
     for name in parts or PARTS:
+        if name == "archive":
+            write_archive(folder)
+            continue
         value = PARTS[name]()
         if name.endswith(".txt"):
             (folder / name).write_text("\n".join(value) + "\n", "utf-8")

@@ -1,7 +1,9 @@
 """Revision 1 of the target protocol is played as its release played it."""
 
 import json
+import os
 import re
+import subprocess
 import sys
 import tarfile
 from dataclasses import fields
@@ -10,7 +12,7 @@ from hashlib import sha256
 import pytest
 from jsonschema import Draft202012Validator
 
-from bench.checkouts import Checkout
+from bench.checkouts import ROOT, Checkout
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target.catalogue import (
     TARGET_DEFECTS,
@@ -26,7 +28,12 @@ from malachi_model.checker.model.network.codecs import (
     target_schema,
 )
 from malachi_model.checker.model.network.nodes import Layout, roles_in
-from malachi_model.checker.model.network.revisions import REVISIONS, classes_added_since, has_field
+from malachi_model.checker.model.network.revisions import (
+    LATEST,
+    REVISIONS,
+    classes_added_since,
+    has_field,
+)
 from malachi_model.checker.model.network.transport import Network
 from malachi_model.checker.support.checkouts import FROZEN, INSTALLED, path_in_model
 from malachi_model.checker.support.exits import Exit
@@ -34,6 +41,7 @@ from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.frozen_rules import FrozenRules
 from malachi_model.reference.target.messages import Message
 from malachi_model.reference.target.values import Settings
+from tests.pin_release import write_archive
 from tests.support.releases import DATA, hash_of_sent, released, unpack
 
 RELEASE_OF = {1: "0434f99f", 2: "b518dc47"}
@@ -131,6 +139,41 @@ def test_released_cases_play_after_todays_helpers_are_renamed_and_its_roles_are_
     done = copy.run("run", str(tmp_path / "one-record.toml"), str(tmp_path / "target-defects"))
 
     assert done.returncode == Exit.OK, done.stdout + done.stderr
+
+
+PLAY_LINKS = """
+import json, sys
+from tests.support.releases import row_of_link
+print(json.dumps({name: row_of_link(row["link"]) for name, row in json.load(sys.stdin).items()}))
+"""
+
+
+@pytest.mark.long
+def test_one_archive_and_one_line_freeze_the_latest_revision(tmp_path):
+    """Afterwards today's store ignores everything, so only the frozen one can pass."""
+    copy, release = Checkout(tmp_path), RELEASE_OF[LATEST]
+    unpack(DATA / release / "files.tgz", tmp_path)
+    write_archive(copy.root / FROZEN)
+    numbers = copy.root / "checker/model/network/revisions.py"
+    text = numbers.read_text("utf-8").replace(f"LATEST = {LATEST}", f"LATEST = {LATEST + 1}")
+    numbers.write_text(text, "utf-8")
+    with (copy.root / "reference/target/store.py").open("a", encoding="utf-8") as store:
+        store.write("def step(store, event): return store, ()\n")
+    links = released(release, "links")
+    program = ["node", str(tmp_path / "programs/coordinator.js")]
+
+    cases = copy.run("run", str(tmp_path / "target-defects"), str(tmp_path / "role-cases"))
+    tested = copy.run("conform", "run", "--role", "coordinator", "--", *program)
+    opened = subprocess.check_output(
+        [sys.executable, "-c", PLAY_LINKS],
+        input=json.dumps(links).encode(),
+        env=os.environ | copy.variables,
+        cwd=ROOT,
+    )
+
+    assert cases.returncode == Exit.OK, cases.stdout + cases.stderr
+    assert json.loads(opened) == links
+    assert tested.returncode == Exit.OK, tested.stdout + tested.stderr
 
 
 def test_a_damaged_archive_gets_one_line(tmp_path):

@@ -36,7 +36,7 @@ from malachi_model.checker.model.network.random_runs import (
     drawer_of,
     take_loosely,
 )
-from malachi_model.checker.model.network.revisions import FIRST, has_class
+from malachi_model.checker.model.network.revisions import FIRST, LATEST, has_class
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
@@ -191,11 +191,13 @@ def revision_of(programs: Programs) -> int:
 
 def _for_programs(layout: Layout, programs: Programs) -> Layout:
     """Return a cluster without what the revision of the programs lacks."""
-    if revision_of(programs) != FIRST:
+    revision = revision_of(programs)
+    if revision == LATEST:
         return layout
-    codec = WIRE_OF[FIRST].of(Settings)
+    codec = WIRE_OF[revision].of(Settings)
     settings = codec.decode(codec.encode(layout.settings), "settings")
-    return replace(layout, settings=settings, newcomers=(), revision=FIRST)
+    newcomers = () if revision == FIRST else layout.newcomers
+    return replace(layout, settings=settings, newcomers=newcomers, revision=revision)
 
 
 def play_race(
