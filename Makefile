@@ -33,7 +33,7 @@ $(READY): $(PLAIN)
 check: $(PLAIN) ## search the default scopes: the main job
 	$(BIN)/malachi-model check $(CHECK)
 
-record: $(READY) ## after an edit that breaks nothing: write sizes, pictures, pages and golden text
+record: $(READY) ## after an edit that breaks nothing: write sizes, proof, pictures, pages and golden text
 	$(BIN)/python -m tests.record $(STATES)
 	$(PYTEST) --update-golden
 

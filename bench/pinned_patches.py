@@ -19,8 +19,9 @@ import ast
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import reduce
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
@@ -59,6 +60,13 @@ def patched(copy: Checkout, patch: Path) -> Iterator[None]:
         record.write_bytes(recorded)
         shutil.rmtree(folder)
         kept.rename(folder)
+
+
+def change_rules(root: Path, patches: Sequence[Path]) -> None:
+    """Apply patches of one commit to a checkout for good, as an edit that is not recorded yet."""
+    today, commit = _read(root / "reference"), commit_of(patches[0])
+    base = today if commit is None else rules_at(commit)
+    _write(root / "reference", with_additions(reduce(with_patch, patches, base), base, today))
 
 
 def commit_of(patch: Path) -> str | None:

@@ -22,6 +22,7 @@ from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Level
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
+from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
@@ -156,8 +157,14 @@ def record_sizes(limit: int | None) -> int:
     return len(others) - len(small) + len(every) - len(chosen)
 
 
+def record_proof() -> None:
+    """Prove the target again and record that, unless the recorded proof is of these very rules."""
+    if LastProof().edited:
+        run_command("prove", "--protocol", "target", "--record")
+
+
 def main(limit: int | None = None) -> str | None:
-    """Record the sizes, the listed mutants, the pictures and pages; return why not, or None."""
+    """Record the sizes, listed mutants, pictures, pages and proof; return why not, or None."""
     try:
         with restored_on_error([ROOT / each for each in (*RECORDS, RULES_FILE)]):
             left = record_sizes(limit)
@@ -174,6 +181,11 @@ def main(limit: int | None = None) -> str | None:
         run_command("spec", "--break")
     except RefusedError as error:
         return f"the sizes are recorded, but {error}"
+    try:
+        # It comes last: a correct change may need a new guarantee before it can be proved.
+        record_proof()
+    except RefusedError as error:
+        return f"the sizes are recorded, but {error}: see docs/guides/prove-a-change.md"
     return None
 
 

@@ -1,5 +1,7 @@
 """`make record` writes each size where it belongs, and nothing while an invariant is broken."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from malachi_model.checker.model.calls.unread_fields import names_read
@@ -58,6 +60,17 @@ def test_sizes_that_a_failing_check_has_written_are_taken_back(tmp_path, monkeyp
 
     assert record.main() == "nothing is recorded: it broke"
     assert (tmp_path / "sizes").read_text() == "old"
+
+
+@pytest.mark.parametrize(("edited", "times"), [(set(), 0), ({"target.store.append"}, 1)])
+def test_the_target_is_proved_again_only_after_an_edit(edited, times, monkeypatch):
+    commands = []
+    monkeypatch.setattr(record, "LastProof", lambda: SimpleNamespace(edited=edited))
+    monkeypatch.setattr(record, "run_command", lambda *words: commands.append(" ".join(words)))
+
+    record.record_proof()
+
+    assert commands == ["prove --protocol target --record"] * times
 
 
 @pytest.mark.slow

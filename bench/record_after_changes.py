@@ -1,0 +1,91 @@
+"""After a correct change of a role, is `make record` all that the rest of the repository needs?
+
+    python -m bench.record_after_changes [PATCH...] [--together]
+
+Each patch is applied to a copy of the whole checkout. There `make record` runs, and then the tests
+of the released revisions, of the stored patches and of the records. The tests of the chapter and of
+the roles are left out, because the author of a change has to update those. The exit code is 1 if
+anything fails.
+
+The copies share one cache, so only the first pays for the protocols that no patch changes.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from bench.blind_defects import cpu_seconds_of_children
+from bench.checkouts import ROOT
+from bench.pinned_patches import PatchError, change_rules
+
+CHANGES = (
+    ROOT
+    / "tests/data/earlier_changes/correct-settled-primary-seals.patch",  # a message's new field
+    ROOT / "tests/data/design_changes/correct-new-message.patch",
+    ROOT / "tests/data/design_changes/correct-seal-at-median.patch",
+)
+TESTS = (
+    # Revisions.
+    "tests/target/test_target_revisions.py",
+    "tests/project/test_released_programs.py",
+    "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state",
+    "tests/project/test_released.py::test_every_released_name_can_be_used_as_it_was",
+    "tests/library/test_library_older_functions.py",
+    # Stored patches.
+    "tests/project/test_pinned_patches.py",
+    "tests/target/test_target_edit_outcomes.py",
+    "tests/prove/test_edited_proofs.py",
+    # Records.
+    "tests/project/test_record.py",
+    "tests/project/test_recorded_rules.py",
+    "tests/prove/test_target_inputs.py",
+)
+NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", "__pycache__")
+
+
+def failure_after(patches: Sequence[Path], root: Path, cache: Path) -> str | None:
+    """Make a change in a new copy of the checkout, and return which step fails there, if any."""
+    shutil.copytree(ROOT, root, symlinks=True, ignore=NOT_COPIED)
+    try:
+        change_rules(root, patches)
+    except PatchError as error:
+        return f"the patch does not fit: {error}"
+    variables = os.environ | {"PYTHONPATH": str(root / "src"), "MALACHI_MODEL_CACHE": str(cache)}
+    steps = {
+        # The copy has no `.venv` of its own, and needs none.
+        "make record": ["make", "record", f"BIN={Path(sys.executable).parent}", "READY="],
+        "the tests": [sys.executable, "-m", "pytest", "-q", "-m", "not long", *TESTS],
+    }
+    for name, command in steps.items():
+        if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
+            return f"{name} failed"
+    return None
+
+
+def main() -> int:
+    """Print the output of each step, and at the end a row for each change."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("patches", nargs="*", type=Path, default=CHANGES, metavar="PATCH")
+    parser.add_argument("--together", action="store_true", help="make one change of all patches")
+    given = parser.parse_args()
+    changes = [given.patches] if given.together else [[patch] for patch in given.patches]
+    rows, has_failed = [], False
+    with TemporaryDirectory() as folder:
+        for number, patches in enumerate(changes):
+            begun = cpu_seconds_of_children()
+            failure = failure_after(patches, Path(folder, str(number)), Path(folder, "cache"))
+            seconds = cpu_seconds_of_children() - begun
+            names = " + ".join(patch.stem for patch in patches)
+            rows.append(f"{names}: {failure or 'passes'}, {seconds:.0f} CPU s")
+            has_failed |= failure is not None
+    print(*rows, sep="\n")
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
