@@ -86,7 +86,7 @@ def test_the_manual_counts_the_holes_that_lose_records() -> None:
     losing = holes_causing({it for it in breaches if it[0] in LOSSES})
 
     assert len(losing) > len(HOLES) / 2
-    assert "more than half of the holes lost acknowledged records" in PAGE_OF_BUGS
+    assert "more than half of the design flaws lost acknowledged records" in PAGE_OF_BUGS
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])

@@ -59,44 +59,48 @@ def _retention_may_lag(observer: Observation, name: str) -> bool:
 
 FAULT = Excuse(
     "fault",
-    "a fault hit the request, or has left its trace: a stopped broker, a lost answer",
-    "the request succeeds",
-    "the cluster has settled",
+    "a fault hit the request or still has an effect, such as a stopped broker or a lost reply",
+    "the request has to succeed",
+    "the frontends have sent their pending fences and refreshed",
     _is_hit_by_fault,
 )
 OVERLAP = Excuse(
     "overlap",
-    "another act came between the request's steps, or has changed what the frontend has read",
-    "the request succeeds",
-    "that act has ended, and the frontend has refreshed",
+    "another operation ran between the request's steps, or changed metadata that the frontend"
+    " had read",
+    "the request has to succeed",
+    "that operation has ended, and the frontend has refreshed",
     _is_stale_or_being_fenced,
 )
 NO_END = Excuse(
     "no end",
-    "no recovery has reached the range's primary, or silent replicas left its end unconfirmed",
-    "a read gets no `metadata_unavailable`",
-    "a recovery hears that end from a majority, or from all replicas",
+    "no recovery has reached the range's primary, or too few replicas replied to confirm its"
+    " end",
+    "a read must not fail with `metadata_unavailable`",
+    "a majority confirms that end to a recovery, or all replicas reply",
     _lacks_confirmed_end,
 )
 UNHEARD = Excuse(
     "unheard",
-    "another frontend took the record or the command, or its answer was lost",
-    "the answer is up to date",
-    "the frontend has refreshed and recovered",
+    "the record or command went through another frontend, or its reply was lost",
+    "the reply has to be up to date",
+    "the frontend has refreshed its view and recovered the range",
     _may_be_stale,
 )
 MUTE_PRIMARY = Excuse(
     "mute primary",
-    "the primary did not answer a recovery, and the frontend has an end from another answer",
-    "the answer is up to date",
-    "the primary answers a later recovery",
+    "the primary did not reply to a recovery, so the frontend uses an end that it learned from"
+    " another reply",
+    "the reply has to be up to date",
+    "the primary replies to a later recovery",
     _has_heard_an_end,
 )
 BACKLOG = Excuse(
     "backlog",
-    "a fence or a removal is under way or met a fault, or a restart or ROL-13 lost a roll",
-    "retention removes all that is over its limit",
-    "the cluster has settled; for a lost roll, after the next roll by age",
+    "a fence or a deletion is in progress or was hit by a fault, or a request to roll was lost",
+    "retention has to remove everything over its limit",
+    "the frontends have sent their pending fences and refreshed; a lost request is excused until"
+    " the next roll by age",
     _retention_may_lag,
 )
 EXCUSES = (FAULT, OVERLAP, NO_END, UNHEARD, MUTE_PRIMARY, BACKLOG)
