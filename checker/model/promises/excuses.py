@@ -74,8 +74,7 @@ OVERLAP = Excuse(
 )
 NO_END = Excuse(
     "no end",
-    "no recovery has reached the range's primary, or too few replicas replied to confirm its"
-    " end",
+    "no recovery has reached the range's primary, or too few replicas replied to confirm its end",
     "a read must not fail with `metadata_unavailable`",
     "a majority confirms that end to a recovery, or all replicas reply",
     _lacks_confirmed_end,
