@@ -4,17 +4,16 @@ This is for the rules outside `reference/target`, of which each proof runs only 
 only at what was edited since the rules were recorded, in the functions that the proof calls.
 """
 
+import ast
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
-from unittest.mock import patch
 
-from malachi_model.checker.prove.branches import codes_in
 from malachi_model.checker.support.rule_loader import functions_in
-from malachi_model.checker.versions.probes import Probe, unexercised
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running, unexercised
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
-from malachi_model.checker.versions.rule_copies import module_of, probe_functions
+from malachi_model.checker.versions.rule_copies import module_of
 from malachi_model.checker.versions.rule_edits import RuleEdit, rule_edit
 
 EXERCISED = "exercised"
@@ -37,21 +36,18 @@ def edited_probes() -> list[Probe]:
 def probing_edits() -> Iterator[set[str]]:
     """Within the block, edited code adds the probes that it passes to the yielded set."""
     taken: set[str] = set()
-    edit, edited = _edit(), {(probe.path, probe.function) for probe in edited_probes()}
     with ExitStack() as undo:
-        for path in {path for path, _ in edited}:
-            assert edit is not None
-            file = path.removeprefix("reference/")
-            module = import_module(module_of(file))
-            tree = edit.current.trees[file]
-            compiled = compile(tree, str(module.__file__), "exec", dont_inherit=True)
-            codes = {code.co_qualname: code for code in codes_in(compiled).values()}
-            undo.enter_context(patch.dict(vars(module), probe_functions(taken)))
-            for function in functions_in(module):
-                if (path, function.__code__.co_qualname) in edited:
-                    undo.callback(setattr, function, "__code__", function.__code__)
-                    function.__code__ = codes[function.__code__.co_qualname]
+        for path in {probe.path for probe in edited_probes()}:
+            module = import_module(module_of(path.removeprefix("reference/")))
+            probed = ProbedFile(str(module.__file__), partial(_labels, path))
+            undo.enter_context(running(probed.codes(functions_in(module), taken)))
         yield taken
+
+
+def _labels(path: str, function: str, _node: ast.FunctionDef) -> Labels:
+    edit = _edit()
+    probes = {} if edit is None else edit.current_probes.get((path, function), {})
+    return {number: probe.name for number, probe in probes.items()}
 
 
 def untried_edits(taken: Collection[str]) -> list[str]:

@@ -3,6 +3,7 @@
 import ast
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from copy import copy
 from importlib import import_module
 from inspect import unwrap
 from operator import attrgetter
@@ -11,7 +12,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.bases import LAST_COMMIT, Base, bases, git
-from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.versions.definitions import changed_definitions, stripped_definitions
 
 WATCHED = ("spec/*.py", "reference/*.py", "checker/model/*.py")
 """The files in which edits are looked for, as patterns of git: `*` also matches folders."""
@@ -82,14 +83,11 @@ def edits_sentence(edits: Sequence[Edit], first: Collection[str] = ()) -> str:
 def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
     """Yield the definitions that differ between two versions of a file.
 
-    Comments, docstrings, annotations and imports do not count.
+    Comments, docstrings and annotations do not count.
     """
-    before, after = _stripped_definitions(old), _stripped_definitions(new)
-    for name, either in (before | after).items():
-        was, now = before.get(name), after.get(name)
-        is_import = isinstance(either.node, ast.Import | ast.ImportFrom)
-        if is_import or (was and now and was.text == now.text):
-            continue
+    for name, was, now in changed_definitions(stripped_definitions(old), stripped_definitions(new)):
+        either = now or was
+        assert either is not None, "one version has it"
         line = either.node.lineno
         if was and now:
             olds = old.splitlines()[was.node.lineno - 1 :]
@@ -97,11 +95,6 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
             pairs = enumerate(zip(olds, news, strict=False), line)
             line = next((at for at, (one, other) in pairs if one != other), line)
         yield Edit(name, path, line)
-
-
-def _stripped_definitions(source: str) -> dict[str, Definition]:
-    """Return the definitions in Python source by name, without docstrings and type hints."""
-    return dict(definitions(parse_stripped(source, is_typed=False).body))
 
 
 @contextmanager
@@ -119,13 +112,14 @@ def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]
             dotted = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             module = import_module(f"malachi_model.{dotted}")
             edited = {each.name for each in edits if each.path == path}
-            for name, old in _stripped_definitions(source).items():
+            for name, old in stripped_definitions(source).items():
                 if name.isidentifier() and not hasattr(module, name):
                     setattr(module, name, _run_definition(old.node, module)[name])
                     undo.callback(delattr, module, name)
                 elif name in edited and isinstance(old.node, ast.FunctionDef):
-                    old.node.decorator_list = []
-                    function = _run_definition(old.node, module)[old.node.name]
+                    bare = copy(old.node)
+                    bare.decorator_list = []
+                    function = _run_definition(bare, module)[bare.name]
                     _exchange_code(attrgetter(name)(module), function, undo)
                     names[function.__code__] = name
         yield names
@@ -134,7 +128,7 @@ def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]
 def _run_definition(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
     """Run a definition with the globals of a module, and return the names that it binds."""
     bound: dict[str, Any] = {}
-    code = compile(ast.fix_missing_locations(ast.Module([node], [])), module.__name__, "exec")
+    code = compile(ast.Module([node], []), module.__name__, "exec")
     exec(code, vars(module), bound)  # noqa: S102 - the project's own code
     return bound
 

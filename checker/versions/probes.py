@@ -1,24 +1,38 @@
-"""Puts probes into the edited parts of a function, to learn whether runs exercise them.
+"""Makes functions report which of their branches they take. No other module inserts probes.
 
-A statement is exercised when it runs. A condition is exercised when it has been both true and
-false, and so is each operand of an `and` or an `or`.
+A *probe* is an inserted call that adds a label to a set. A tool chooses some of the branches that
+`branches` lists, and gives each a label. With probes for the call and for both outcomes,
+
+    def fits(size):                    def fits(size):
+        return size < 8     becomes        notebook.add("called")
+                                           return notebook.decide(size < 8, "fits", "too large")
+
+That costs far less than a tracer, which doubles the time of a search. `insert_probes` changes the
+syntax tree, and `reporting_to` then connects the compiled code with a set.
 """
 
 import ast
-from collections.abc import Collection, Iterable, Iterator
-from difflib import SequenceMatcher
-from typing import NamedTuple
+import tokenize
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from types import CodeType, FunctionType
+from typing import Any, NamedTuple, TypeVar
 
-NOTE, DECIDE = "__note__", "__decide__"
-"""The functions that probed code calls: `NOTE(name)`, and `DECIDE(value, if_true, if_false)`."""
-BLOCKS = ("body", "orelse", "finalbody", "cases", "handlers")
-Line = ast.stmt | ast.match_case | ast.ExceptHandler
+from malachi_model.checker.versions.branches import Branch, Kind, branches_in
+from malachi_model.checker.versions.definitions import definitions_by_name, is_docstring
+
+Label = str | int
+Labels = Mapping[int, Label]
+"""The label of each branch that gets a probe, by the number of the branch."""
+Value = TypeVar("Value")
+_NOTEBOOK = "replaced by a _Notebook"
 
 
 class Probe(NamedTuple):
-    """Something that a run has to do to exercise an edit."""
+    """A probed branch, as a report names it if no run has taken it."""
 
     name: str
+    """Its label."""
     within: str | None
     """The probe that a run has to pass first; None for the call of a function."""
     path: str
@@ -26,8 +40,24 @@ class Probe(NamedTuple):
     function: str
     missing: str
     """What has not happened, if no run has passed it."""
-    is_recorded: bool
-    """Whether it is in the recorded code, which the edit has removed or replaced."""
+    is_recorded: bool = False
+    """Whether it is in the recorded code, which an edit has removed or replaced."""
+
+
+def probes_for(branches: Sequence[Branch], call: Probe) -> dict[int, Probe]:
+    """Describe some branches of one function, by their numbers. `call` describes the first."""
+    probes = {branches[0].number: call}
+    for branch in branches[1:]:
+        outer = branch.within
+        while outer is not None and outer.number not in probes:
+            outer = outer.within
+        probes[branch.number] = call._replace(
+            name=f"{call.name}:{len(probes)}",
+            within=(call if outer is None else probes[outer.number]).name,
+            line=branch.line,
+            missing=branch.missing,
+        )
+    return probes
 
 
 def unexercised(probes: Iterable[Probe], taken: Collection[str]) -> list[Probe]:
@@ -44,115 +74,159 @@ def unexercised(probes: Iterable[Probe], taken: Collection[str]) -> list[Probe]:
     return [it for it in missed if not (it.is_recorded and (it.path, it.function) in named)]
 
 
-def _lines(node: ast.AST, depth: int = 0) -> Iterator[tuple[Line, str]]:
-    """Yield each statement in a node, with its indented text up to its first block."""
-    for block in BLOCKS:
-        for line in getattr(node, block, ()):
-            header = ast.unparse(line).strip().partition("\n")[0]
-            yield line, f"{depth} {block} {header}"
-            yield from _lines(line, depth + 1)
+def insert_probes(function: ast.FunctionDef, labels: Labels) -> None:
+    """Add a probe to each labelled branch of a function. Its code then needs `reporting_to`."""
+    by_node: dict[ast.AST, dict[Kind, Label]] = {}
+    for branch in branches_in(function):
+        if branch.number in labels:
+            by_node.setdefault(branch.node, {})[branch.kind] = labels[branch.number]
+    ast.fix_missing_locations(_Inserter(by_node).visit(function))
 
 
-def _edited_lines(function: ast.FunctionDef, other: ast.AST | None) -> set[Line]:
-    """Return the statements of a function that its other version does not have in that place."""
-    own = list(_lines(function))
-    others = [] if other is None else [text for _, text in _lines(other)]
-    matcher = SequenceMatcher(None, [text for _, text in own], others, autojunk=False)
-    return {
-        line
-        for change, start, end, _, _ in matcher.get_opcodes()
-        if change != "equal"
-        for line, _ in own[start:end]
-    }
+class _Inserter(ast.NodeTransformer):
+    """Rewrites each node that has labels, after the nodes inside it."""
 
+    def __init__(self, labels: Mapping[ast.AST, Mapping[Kind, Label]]) -> None:
+        self._labels = labels
 
-def _only_raises(block: list[ast.stmt]) -> bool:
-    return len(block) == 1 and isinstance(block[0], ast.Raise)
-
-
-class Prober(ast.NodeTransformer):
-    """Adds probes to a function where it differs from its other version, and lists them."""
-
-    def __init__(self, function: ast.FunctionDef, other: ast.AST | None, call: Probe) -> None:
-        self.probes = [call]
-        self._within = call.name
-        self._edited = _edited_lines(function, other)
-        function.body = [self._note(call.name, function), *self._block(function.body)]
-
-    def _block(self, block: list[ast.stmt]) -> list[ast.stmt]:
-        outer, probed = self._within, []
-        for line in block:
-            # What may not happen is raised, so no run has to get there.
-            if line in self._edited and not isinstance(line, ast.Raise | ast.Assert):
-                self._within = self._add(line, "this line never ran")
-                probed.append(self._note(self._within, line))
-                self._probe_expressions(line)
-            self._probe_blocks(line)
-            probed.append(line)
-        self._within = outer
-        return probed
-
-    def _probe_expressions(self, line: ast.stmt) -> None:
-        if isinstance(line, ast.If | ast.While):
-            if not _only_raises(line.body):
-                line.test = self._condition(line.test)
-            return
-        for name, value in ast.iter_fields(line):
-            if isinstance(value, ast.expr):
-                setattr(line, name, self.visit(value))
-
-    def _probe_blocks(self, line: Line) -> None:
-        for name in ("body", "orelse", "finalbody"):
-            if hasattr(line, name):
-                setattr(line, name, self._block(getattr(line, name)))
-        for case in (*getattr(line, "cases", ()), *getattr(line, "handlers", ())):
-            if case in self._edited:
-                self._edited.add(case.body[0])
-                if getattr(case, "guard", None) is not None:
-                    case.guard = self._condition(case.guard)
-            self._probe_blocks(case)
-
-    def visit_IfExp(self, node: ast.IfExp) -> ast.expr:
-        """Probe the condition of an expression."""
-        node.test = self._condition(node.test)
-        node.body, node.orelse = self.visit(node.body), self.visit(node.orelse)
-        return node
-
-    def visit_comprehension(self, node: ast.comprehension) -> ast.comprehension:
-        """Probe the filters of a comprehension."""
-        node.iter = self.visit(node.iter)
-        node.ifs = [self._condition(each) for each in node.ifs]
-        return node
-
-    def visit_BoolOp(self, node: ast.BoolOp) -> ast.expr:
-        """Probe the operands. The last one may be no condition, as in `limit or 0`."""
-        *first, last = node.values
-        is_condition = isinstance(last, ast.Compare | ast.UnaryOp)
-        node.values = [self._condition(each) for each in first]
-        node.values.append(self._condition(last) if is_condition else self.visit(last))
-        return node
-
-    def _condition(self, node: ast.expr) -> ast.expr:
-        if isinstance(node, ast.Constant):
+    def visit(self, node: ast.AST) -> Any:  # noqa: ANN401 - a node, or a probe and its statement
+        """Return what takes the place of a node."""
+        self.generic_visit(node)
+        labels = self._labels.get(node)
+        if labels is None:
             return node
-        if isinstance(node, ast.BoolOp):
-            node.values = [self._condition(each) for each in node.values]
+        if isinstance(node, ast.expr):
+            return _probed_expression(node, labels)
+        if isinstance(node, ast.comprehension):
+            # A probe returns None, so this filter lets every element through.
+            probe = _call("add", node.iter, labels[Kind.ELEMENT])
+            node.ifs.insert(0, ast.UnaryOp(ast.Not(), probe))
             return node
-        text = ast.unparse(node)
-        names = [self._add(node, f"`{text}` was never {side}") for side in ("true", "false")]
-        arguments = [self.visit(node), *map(ast.Constant, names)]
-        return ast.copy_location(ast.Call(ast.Name(DECIDE, ast.Load()), arguments, []), node)
+        for kind in labels.keys() - {Kind.STATEMENT}:
+            block = getattr(node, "orelse" if kind is Kind.ELSE else "body")
+            # Behind the docstring, which would otherwise cease to be one.
+            at = 1 if kind is Kind.CALL and block and is_docstring(block[0]) else 0
+            block.insert(at, _statement(getattr(node, "pattern", node), labels[kind]))
+        if Kind.STATEMENT in labels:
+            return [_statement(node, labels[Kind.STATEMENT]), node]
+        return node
 
-    def _add(self, node: ast.stmt | ast.expr, missing: str) -> str:
-        """List a new probe, and return its name."""
-        call = self.probes[0]
-        name = f"{call.name}:{len(self.probes)}"
-        self.probes.append(
-            call._replace(name=name, within=self._within, line=node.lineno, missing=missing)
-        )
-        return name
 
-    @staticmethod
-    def _note(name: str, place: ast.stmt) -> ast.stmt:
-        call = ast.Call(ast.Name(NOTE, ast.Load()), [ast.Constant(name)], [])
-        return ast.copy_location(ast.Expr(call), place)
+def _probed_expression(node: ast.expr, labels: Mapping[Kind, Label]) -> ast.expr:
+    probed = node
+    if Kind.CALLBACK in labels:
+        probed = _call("watch", node, probed, labels[Kind.CALLBACK])
+    if Kind.TRUE in labels:
+        probed = _call("decide", node, probed, labels[Kind.TRUE], labels[Kind.FALSE])
+    for kind in labels.keys() - {Kind.CALLBACK, Kind.TRUE, Kind.FALSE}:
+        # A probe returns None, so `probe or value` is the value.
+        either = ast.BoolOp(ast.Or(), [_call("add", node, labels[kind]), probed])
+        probed = ast.copy_location(either, node)
+    return probed
+
+
+def _statement(place: ast.AST, label: Label) -> ast.stmt:
+    return ast.copy_location(ast.Expr(_call("add", place, label)), place)
+
+
+def _call(method: str, place: ast.AST, *arguments: ast.expr | Label) -> ast.expr:
+    """Return a call of the notebook, at the line of `place`, so that tracebacks stay right."""
+    function = ast.Attribute(ast.Constant(_NOTEBOOK), method, ast.Load())
+    values = [it if isinstance(it, ast.expr) else ast.Constant(it) for it in arguments]
+    return ast.copy_location(ast.Call(function, values, []), place)
+
+
+class _Notebook:
+    """What probes call. Unlike its set, it can be hashed, as a constant of code has to be."""
+
+    __slots__ = ("add",)
+
+    def __init__(self, taken: set[Any]) -> None:
+        self.add = taken.add
+
+    def decide(self, value: Value, if_true: Label, if_false: Label) -> Value:
+        """Note the outcome of a condition, and return its value."""
+        self.add(if_true if value else if_false)
+        return value
+
+    def watch(self, function: Callable[..., object] | None, label: Label) -> object:
+        """Return a function that notes its call, and otherwise does what `function` does."""
+        if function is None:  # as in `sorted(some, key=None)`
+            self.add(label)
+            return None
+
+        def watched(*arguments: object) -> object:
+            self.add(label)
+            return function(*arguments)
+
+        return watched
+
+
+def reporting_to(taken: set[Any], code: CodeType) -> CodeType:
+    """Return a copy of some code whose probes add their labels to `taken`.
+
+    The notebook becomes a constant of the code. A global name would change the hash of the module,
+    and with it the keys of cached verdicts.
+    """
+    notebook = _Notebook(taken)
+
+    def filled(constant: object) -> object:
+        if isinstance(constant, CodeType):
+            return constant.replace(co_consts=tuple(map(filled, constant.co_consts)))
+        return notebook if isinstance(constant, str) and constant == _NOTEBOOK else constant
+
+    return code.replace(co_consts=tuple(map(filled, code.co_consts)))
+
+
+class ProbedFile:
+    """The functions and methods of a source file, compiled both with and without probes."""
+
+    def __init__(self, file: str, label: Callable[[str, ast.FunctionDef], Labels]) -> None:
+        """`label` gets the name and the definition of each function, and chooses its probes."""
+        with tokenize.open(file) as source:
+            tree = ast.parse(source.read())
+        self._plain = _functions_in(compile(tree, file, "exec", dont_inherit=True))
+        names = []
+        for name, definition in definitions_by_name(tree).items():
+            node = definition.node
+            if isinstance(node, ast.FunctionDef) and (labels := label(name, node)):
+                insert_probes(node, labels)
+                names.append(name)
+        probed = _functions_in(compile(tree, file, "exec", dont_inherit=True))
+        self._probed = {name: probed[name] for name in names if name in probed}
+
+    def is_source_of(self, function: FunctionType) -> bool:
+        """Whether a loaded function runs what the file says, unlike one that was patched."""
+        return self._plain.get(function.__code__.co_qualname) == function.__code__
+
+    def codes(
+        self, functions: Iterable[FunctionType], taken: set[Any]
+    ) -> dict[FunctionType, CodeType]:
+        """Return the code that reports to `taken`, for each of the functions that has probes."""
+        return {
+            function: reporting_to(taken, self._probed[name])
+            for function in functions
+            if (name := function.__code__.co_qualname) in self._probed
+        }
+
+
+def _functions_in(code: CodeType) -> dict[str, CodeType]:
+    """Return the code of all that is defined in a module, by qualified name."""
+    found: dict[str, CodeType] = {}
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            found |= {constant.co_qualname: constant, **_functions_in(constant)}
+    return found
+
+
+@contextmanager
+def running(codes: Mapping[FunctionType, CodeType]) -> Iterator[None]:
+    """Within the block, let loaded functions run other code.
+
+    Each function stays the same object, so that the modules that have imported it see the change.
+    """
+    with ExitStack() as undo:
+        for function, code in codes.items():
+            undo.callback(setattr, function, "__code__", function.__code__)
+            function.__code__ = code
+        yield

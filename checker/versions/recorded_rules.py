@@ -7,7 +7,6 @@ committed. It is a zip file, which Python can import, and which a search or a re
 source does not touch.
 """
 
-import ast
 import sys
 import zlib
 from collections.abc import Mapping
@@ -17,7 +16,7 @@ from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.versions.definitions import parse_stripped
+from malachi_model.checker.versions.definitions import form_of, parse_stripped
 
 PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
 TARGET = "target/"
@@ -60,7 +59,7 @@ def are_rules_edited() -> bool:
 
 
 def _code_in(source: bytes) -> str:
-    return ast.dump(parse_stripped(source.decode("utf-8-sig", "replace"), is_typed=False))
+    return form_of(parse_stripped(source.decode("utf-8-sig", "replace"), is_typed=False))
 
 
 def record_rules() -> None:

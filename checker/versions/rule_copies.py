@@ -12,29 +12,18 @@ from importlib import import_module
 from importlib.util import resolve_name
 from pathlib import Path
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.versions.probes import DECIDE, NOTE
+from malachi_model.checker.versions.probes import reporting_to
 
 PACKAGE = "malachi_model.reference"
 SHARE, MEMBER = "__share__", "__member__"
-Value = TypeVar("Value")
 
 
 def module_of(file: str) -> str:
     """Return the name of the module in a file of `reference`, such as `target/store.py`."""
     return f"{PACKAGE}.{file.removesuffix('.py').replace('/', '.')}"
-
-
-def probe_functions(taken: set[str]) -> dict[str, object]:
-    """Return the globals with which probed code adds the names of its probes to `taken`."""
-
-    def decide(value: Value, if_true: str, if_false: str) -> Value:
-        taken.add(if_true if value else if_false)
-        return value
-
-    return {NOTE: taken.add, DECIDE: decide}
 
 
 class RuleCopy:
@@ -46,13 +35,12 @@ class RuleCopy:
         """`methods` names those methods and properties of which the copy has to run its own."""
         self.trees = dict(trees)
         """Those that are not compiled yet. Compiling changes a tree."""
-        self._methods = methods
+        self._methods, self._taken = methods, taken
         self._files = {self._name_of(file): file for file in trees}
         self._modules: dict[str, ModuleType] = {}
         self._own_classes: dict[type, type] = {}
         self._builtins = {
             **vars(builtins),
-            **probe_functions(taken),
             "__import__": self.import_from,
             "print": lambda *_values, **_options: None,  # the imported rule has printed it
             SHARE: self._share,
@@ -95,7 +83,7 @@ class RuleCopy:
                 path = self._path_of(file)
                 code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
                 vars(module)["__builtins__"] = self._builtins
-                exec(code, vars(module))  # noqa: S102 - the project's own rules
+                exec(reporting_to(self._taken, code), vars(module))  # noqa: S102 - the project's own rules
             self._modules[name] = module
         return self._modules[name]
 

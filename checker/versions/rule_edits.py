@@ -3,15 +3,20 @@
 import ast
 import re
 from collections.abc import Callable, Iterator, Mapping
-from copy import deepcopy
-from functools import cache, cached_property
+from functools import cached_property
 from typing import NamedTuple
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.bases import Base
-from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.versions.branches import edited_branches
+from malachi_model.checker.versions.definitions import (
+    Definition,
+    definitions,
+    definitions_by_name,
+    stripped_definitions,
+)
 from malachi_model.checker.versions.edits import Edit, edits_between
-from malachi_model.checker.versions.probes import Probe, Prober
+from malachi_model.checker.versions.probes import Probe, insert_probes, probes_for
 from malachi_model.checker.versions.recorded_rules import (
     current_sources,
     edited_files,
@@ -31,22 +36,16 @@ class Declaration(NamedTuple):
     after: str
 
 
-@cache
-def _definitions_in(source: str) -> dict[str, Definition]:
-    """Return the stripped definitions of a module. Most modules are the same in both versions."""
-    return dict(definitions(parse_stripped(source, is_typed=False).body))
-
-
 class _Version:
     """The source of one version of the rules, and its definitions by their full names."""
 
     def __init__(self, sources: Mapping[str, bytes]) -> None:
         self.texts = {file: source.decode("utf-8-sig") for file, source in sources.items()}
         self.definitions: dict[str, Definition] = {}
-        self._by_file: dict[str, dict[str, Definition]] = {}
+        self._by_file: dict[str, Mapping[str, Definition]] = {}
         for file, text in self.texts.items():
             module = module_of(file)
-            own = self._by_file[file] = _definitions_in(text)
+            own = self._by_file[file] = stripped_definitions(text)
             self.definitions |= {f"{module}.{name}": each for name, each in own.items()}
         self.methods = {
             f"{module_of(file)}.{name}": name.rpartition(".")[2]
@@ -114,6 +113,8 @@ class RuleEdit:
         self.taken: set[str] = set()
         """Both copies add the name of each probe that they pass."""
         self.probes: list[Probe] = []
+        self.current_probes: dict[tuple[str, str], dict[int, Probe]] = {}
+        """For the path and name of each edited function, its probes by their branches' numbers."""
         self.current = self._probed_copy(self._new, self._old)
         self.recorded = self._probed_copy(self._old, self._new)
 
@@ -168,13 +169,7 @@ class RuleEdit:
             if old == new:
                 continue
             path = f"reference/{file}"
-            found = {each.name: each for each in edits_between(path, old, new)}
-            yield from (each._replace(base=RECORD) for each in found.values())
-            for name, now in definitions(ast.parse(new).body):
-                was = self._old.definitions.get(f"{module_of(file)}.{name}")
-                is_import = isinstance(now.node, ast.Import | ast.ImportFrom)
-                if is_import and was and was.text != now.text:
-                    yield Edit(name, path, now.node.lineno, RECORD)
+            yield from (each._replace(base=RECORD) for each in edits_between(path, old, new))
 
     def _replaced(self) -> Iterator[tuple[Edit, Definition, Definition]]:
         for edit in self.edits:
@@ -195,7 +190,7 @@ class RuleEdit:
         edited = {_full_name(each): each for each in self.edits}
         trees = {file: ast.parse(text) for file, text in version.texts.items()}
         for file, tree in trees.items():
-            for name, definition in definitions(tree.body):
+            for name, definition in definitions_by_name(tree).items():
                 full, node = f"{module_of(file)}.{name}", definition.node
                 if full not in self._affected or not isinstance(node, ast.FunctionDef):
                     continue
@@ -214,9 +209,13 @@ class RuleEdit:
         call = Probe(name, None, edit.path, node.lineno, edit.name, "never called", is_recorded)
         stripped, counterpart = version.definitions[full].node, other.definitions.get(full)
         assert isinstance(stripped, ast.FunctionDef)
-        node.body = deepcopy(stripped.body)
-        self.probes += Prober(node, counterpart.node if counterpart else None, call).probes
-        ast.fix_missing_locations(node)
+        branches = edited_branches(stripped, counterpart.node if counterpart else None)
+        # What may not happen is raised, so no run has to get there.
+        probes = probes_for([each for each in branches if not each.is_failure], call)
+        insert_probes(node, {number: probe.name for number, probe in probes.items()})
+        self.probes += probes.values()
+        if not is_recorded:
+            self.current_probes[edit.path, edit.name] = probes
 
 
 def _is_cache(decorator: ast.expr) -> bool:

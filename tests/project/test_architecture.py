@@ -92,6 +92,23 @@ def test_no_module_is_called_by_a_name_that_says_nothing() -> None:
     assert [name_of(path) for path in modules() if path.stem in FORBIDDEN_NAMES] == []
 
 
+REWRITERS = {
+    "checker/versions/probes.py": "inserts probes",
+    "checker/versions/rule_copies.py": "lets a copy of the rules share the imported classes",
+    "checker/support/rule_loader.py": "makes a rule raise if it forgets its result",
+}
+"""The modules that may add code to a syntax tree, and what they add it for."""
+
+
+def test_only_one_module_inserts_probes() -> None:
+    """A node that is added to a parsed function cannot be compiled until it has a location."""
+    adds_code = re.compile(r"NodeTransformer|fix_missing_locations|copy_location")
+
+    rewriters = {name_of(it) for it in modules() if adds_code.search(it.read_text("utf-8"))}
+
+    assert rewriters == REWRITERS.keys(), "choose branches, and give them to `insert_probes`"
+
+
 CORE = ("support", "versions", "search", "model", "report")
 
 

@@ -54,8 +54,86 @@ def test_a_guard_is_exercised_once_it_has_been_true_and_false(versions):
 def test_each_kind_of_condition_is_probed(body):
     edit = toy_edit(PLAIN, f"def rule(n):\n    {body}\n")
 
-    assert missing(edit, -1, 1)[0][1] == "`n == 9` was never true"
+    assert "`n == 9` was never true" in [what for _, what in missing(edit, -1, 1)]
     assert missing(edit, 9) == []
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "for each in range(8, n): sends.append(each)",
+        "sends += [each for each in range(8, n)]",
+        "sends += {each for each in range(8, n)}",
+        "sends += {each: 0 for each in range(8, n)}",
+        "sends.extend(each for each in range(8, n))",
+        "sends += [each for _ in 'a' for each in range(8, n)]",
+        "sends += [[each for each in range(8, n)] for _ in 'a'][0]",
+        "sends += map(lambda each: each, range(8, n))",
+        "sends += map(abs, range(8, n))",
+        "sends += filter(abs, range(8, n))",
+        "sends += sorted(range(8, n), key=abs)",
+        "range(8, n) and sends.append(n)",
+        "sends += [n] if range(8, n) else []",
+        "def later():\n        sends.append(n)\n    [later, int][min(9 - n, 1)]()",
+        "try: 1 // (9 - n)\n    except ZeroDivisionError: sends.append(n)",
+    ],
+)
+def test_new_code_that_never_ran_is_not_exercised_however_it_is_spelt(statement):
+    before = "def rule(n):\n    sends = []\n    return sends\n"
+    edit = toy_edit(before, before.replace("    return", f"    {statement}\n    return"))
+
+    assert results(edit, 1) == [[], []]
+    assert missing(edit, 1) != []
+    assert results(edit, 9)[1] != []
+    assert missing(edit, 9) == []
+
+
+@pytest.mark.parametrize(
+    ("body", "old", "new"),
+    [
+        ("for each in range(7, n):\n        return each", "7", "8"),
+        ("if n > 0:\n        if n == 9:\n            return 0", "n > 0", "n >= 1"),
+        ("return 0 if any(each > 7 for each in (n,)) else 1", "> 7", ">= 8"),
+        ("return n > 7", "> 7", ">= 8"),
+    ],
+    ids=[
+        "a loop's collection",
+        "an outer condition",
+        "an inner condition",
+        "a returned comparison",
+    ],
+)
+def test_unedited_code_has_to_run_if_the_edit_decides_when_it_runs(body, old, new):
+    before = f"def rule(n):\n    {body}\n"
+    edit = toy_edit(before, before.replace(old, new))
+
+    assert missing(edit, 0, 1) != []
+    assert missing(edit, 9) == []
+
+
+def test_no_run_has_to_take_the_other_side_of_an_expression_than_the_edited_one():
+    before = "def rule(n):\n    return n + 1 if n else 0\n"
+    edit = toy_edit(before, before.replace("n + 1", "1 + n"))
+
+    assert missing(edit, 0) != []
+    assert missing(toy_edit(before, before.replace("n + 1", "1 + n")), 1) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("", "from builtins import max as min\n"),
+        ("LIMIT = 1\nLIMIT = LIMIT + 1\n", "LIMIT = 2\nLIMIT = LIMIT + 1\n"),
+        (
+            "class Toy(Enum):\n A = auto()\n B = auto()\n",
+            "class Toy(Enum):\n B = auto()\n A = auto()\n",
+        ),
+        ("class Toy(frozen=True): ...\n", "class Toy(frozen=False): ...\n"),
+    ],
+    ids=["a builtin's name", "a name defined twice", "the order of an enum", "a class's keyword"],
+)
+def test_an_edit_outside_all_functions_is_found(before, after):
+    assert toy_edit(before + PLAIN, after + PLAIN).edits
 
 
 def test_no_run_has_to_reach_an_unedited_branch_or_a_raise():

@@ -14,10 +14,10 @@ from malachi_model.checker.commands.error_reports import ErrorReport, error_repo
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.scopes.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.versions.edits import Edit
+from malachi_model.checker.versions.probes import Probe
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.check_edit import EditCheck
@@ -71,7 +71,7 @@ class CheckState:
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None
     """The check of the edit, if the rules differ from the recorded ones."""
-    untaken: list[Branch] | None = None
+    untaken: list[Probe] | None = None
     """The branches of the reference that no scope or random run has taken, if that is measured."""
     is_violation_shown: bool = False
     searches: Searches = field(default_factory=Searches)

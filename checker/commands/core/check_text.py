@@ -10,9 +10,9 @@ from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.probes import Probe
 
 
 def report_lines(
@@ -135,12 +135,12 @@ def _totals_line(run: CheckState) -> str:
     return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}"
 
 
-def _branch_lines(untaken: Sequence[Branch] | None) -> Iterator[str]:
+def _branch_lines(untaken: Sequence[Probe] | None) -> Iterator[str]:
     """Yield the branches of the reference that no scope or random run has taken."""
     if untaken is None:
         yield "Branches of reference/ were not measured: that needs the cache, and one machine."
         return
     yield f"Branches of reference/ (without target/) that no scope or run reached: {len(untaken)}"
     for each in untaken:
-        place = path_in_model(each.file) or each.file
+        place = path_in_model(each.path) or each.path
         yield f"  {place}:{each.line} in {each.function}: {each.missing}"

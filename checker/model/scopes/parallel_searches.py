@@ -11,7 +11,6 @@ from operator import call
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.scopes.naming import model_of_scope
-from malachi_model.checker.search.branch_probes import Branch
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
@@ -20,6 +19,7 @@ from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdi
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.versions.probes import Probe
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
@@ -130,7 +130,7 @@ class Searches(ExitStack):
         stored: Tally | None = self._cached_result(sample, described)
         return stored
 
-    def untaken_branches(self) -> list[Branch] | None:
+    def untaken_branches(self) -> list[Probe] | None:
         """Return the branches of the reference that no search or random run so far has taken.
 
         They are stored with each result in the cache. Returns None if one is not there.

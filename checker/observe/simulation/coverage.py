@@ -9,17 +9,22 @@ import inspect
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
+
+from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.versions.branches import Branch, Kind, branches_in
+from malachi_model.checker.versions.probes import Labels, ProbedFile, running
 
 CHAPTERS = (
     *("frontend", "ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
     *("commanding", "controlplane", "coordinating", "store", "vnodes"),
 )
 CLAUSE = re.compile(r"[A-Z]{3}-\d+")
-PROBE = "_coverage_probe"
+WAYS = {Kind.CALL: "called", Kind.THEN: "if", Kind.ELSE: "else", Kind.CASE: "case"}
+"""The kinds of branches that are measured, and what a report calls them."""
 
 
 class CoveragePoint(NamedTuple):
@@ -45,56 +50,61 @@ def first_match_test(node: ast.AST) -> ast.If | None:
             return None
 
 
-def insert_markers(
-    function: ast.FunctionDef, file: str, lines: list[str], found: list[CoveragePoint]
-) -> None:
-    """Add coverage markers to a function and its branches, and list their points in `found`."""
-
-    def marker(line: int, way: str, cited: str = "") -> ast.expr:
-        """Register a point of coverage, and return the call that marks it as reached."""
-        found.append(CoveragePoint(file, line, function.name, way, tuple(CLAUSE.findall(cited))))
-        return ast.Call(ast.Name(PROBE, ast.Load()), [ast.Constant(len(found) - 1)], [])
-
-    def mark_branch(body: list[ast.stmt], line: int, way: str) -> None:
-        """Insert a marker at the start of a branch's statements."""
-        comment = " ".join(lines[line : body[0].lineno - 1]) if way != "else" else ""
-        body.insert(0, ast.Expr(marker(line, way, comment)))
-
+def points_in(function: ast.FunctionDef, file: str, lines: list[str]) -> dict[int, CoveragePoint]:
+    """Return the points of coverage of a function, by the numbers of their branches."""
     # Whether a search passes over an entry depends on the order of a map, and so on the process.
     searches = set(map(first_match_test, ast.walk(function)))
-    for node in list(ast.walk(function)):
-        if isinstance(node, ast.If):
-            mark_branch(node.body, node.lineno, "if")
-            if node not in searches:
-                mark_branch(node.orelse, node.lineno, "else")
-        elif isinstance(node, ast.match_case):
-            mark_branch(node.body, node.pattern.lineno, "case")
-        elif isinstance(node, ast.IfExp):
-            node.body = ast.BoolOp(ast.Or(), [marker(node.lineno, "if"), node.body])
-            node.orelse = ast.BoolOp(ast.Or(), [marker(node.lineno, "else"), node.orelse])
-    cited = (ast.get_docstring(function) or "").partition("]")[0]
-    function.body.insert(0, ast.Expr(marker(function.lineno, "called", cited)))
+    points = {}
+    for branch in branches_in(function):
+        if branch.kind in WAYS and not (branch.kind is Kind.ELSE and branch.node in searches):
+            clauses = tuple(CLAUSE.findall(_citation(branch, lines)))
+            way = WAYS[branch.kind]
+            points[branch.number] = CoveragePoint(file, branch.line, function.name, way, clauses)
+    return points
+
+
+def _citation(branch: Branch, lines: list[str]) -> str:
+    """Return the text that cites a branch's clauses: a docstring's start, or a block's comment."""
+    match branch.node:
+        case ast.FunctionDef() as function:
+            return (ast.get_docstring(function) or "").partition("]")[0]
+        case ast.If(body=body) | ast.match_case(body=body) if branch.kind is not Kind.ELSE:
+            return " ".join(lines[branch.line : body[0].lineno - 1])
+        case _:
+            return ""
 
 
 @cache
-def instrumented_reference() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
-    """Compile the reference with a coverage probe in each branch, without installing that code.
+def probed_reference() -> tuple[list[CoveragePoint], dict[ModuleType, ProbedFile]]:
+    """Return the points of coverage, and each chapter with a probe at them, labelled by index.
 
-    Returns the branches, and the new code of each undecorated top-level function.
+    Only the undecorated functions of a module have probes.
     """
-    branches: list[CoveragePoint] = []
-    codes: dict[FunctionType, CodeType] = {}
+    found: list[CoveragePoint] = []
+
+    def label(file: str, lines: list[str], name: str, function: ast.FunctionDef) -> Labels:
+        if "." in name or function.decorator_list:
+            return {}
+        points, first = points_in(function, file, lines), len(found)
+        found.extend(points.values())
+        return {number: index for index, number in enumerate(points, first)}
+
+    files = {}
     for chapter in CHAPTERS:
         module = import_module(f"malachi_model.reference.{chapter}")
-        source = inspect.getsource(module)
-        tree = ast.parse(source)
-        plain = [n for n in tree.body if isinstance(n, ast.FunctionDef) and not n.decorator_list]
-        for function in plain:
-            insert_markers(function, f"reference/{chapter}.py", source.splitlines(), branches)
-        compiled = compile(ast.fix_missing_locations(tree), inspect.getfile(module), "exec")
-        by_name = {each.co_name: each for each in compiled.co_consts if isinstance(each, CodeType)}
-        codes |= {getattr(module, each.name): by_name[each.name] for each in plain}
-    return branches, codes
+        labels = partial(label, f"reference/{chapter}.py", inspect.getsource(module).splitlines())
+        files[module] = ProbedFile(inspect.getfile(module), labels)
+    return found, files
+
+
+@cache
+def _measured_code() -> tuple[set[int], dict[FunctionType, CodeType]]:
+    """Return the code with probes for each function, and the set to which all of them report."""
+    hit: set[int] = set()
+    codes: dict[FunctionType, CodeType] = {}
+    for module, probed in probed_reference()[1].items():
+        codes |= probed.codes(functions_in(module), hit)
+    return hit, codes
 
 
 def bits_in(number: int) -> Iterator[int]:
@@ -109,7 +119,7 @@ class ReferenceCoverage:
     """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
 
     def __init__(self) -> None:
-        self.branches = instrumented_reference()[0]
+        self.branches = probed_reference()[0]
         self.reached: set[int] = set()
         self.pairs = 0
         """The number of distinct pairs of clauses that were reached one after the other.
@@ -134,18 +144,14 @@ class ReferenceCoverage:
     @contextmanager
     def measuring(self) -> Iterator[None]:
         """Measure the reference's coverage while the `with` block runs."""
-        codes = instrumented_reference()[1]
-        plain = {function: function.__code__ for function in codes}
+        self._hit, codes = _measured_code()
         self._last.clear()
         try:
-            for function, code in codes.items():
-                function.__globals__[PROBE], function.__code__ = self._hit.add, code
-            yield
+            with running(codes):
+                yield
         finally:
-            for function, code in plain.items():
-                function.__code__ = code
-                function.__globals__.pop(PROBE, None)
             self.begin_call()
+            self._hit = set()  # the shared set may next serve another measurement
 
     def begin_call(self) -> None:
         """Begin to collect the branches that a frontend's next call takes."""

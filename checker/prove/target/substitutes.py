@@ -42,11 +42,11 @@ _IDS = {
 """The history is a function of these fields."""
 _PART_FOR: Any = getattr(RequestId, "part_for", None)
 ORIGINALS = {
-    "RequestId.part_for": "d38df318923a",
-    "encoded_size": "caa7acb9437f",
-    "ranking": "d657c29ed0ab",
-    "replace": "99d7cb11221a",
-    "Settings.__post_init__": "7ffc19a1aa6c",
+    "RequestId.part_for": "18c4ec698ac4",
+    "encoded_size": "7d648b1d558e",
+    "ranking": "cc76cb3a28dc",
+    "replace": "97ded4cfbfa0",
+    "Settings.__post_init__": "004aaa3e639a",
 }
 """The hash of each function for which a substitute was written. Lazy settings skip their check."""
 

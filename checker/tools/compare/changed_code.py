@@ -8,24 +8,28 @@ do not count as changes.
 
 import ast
 import re
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from functools import partial
 from pathlib import Path
 from tokenize import open as open_source
-from typing import Literal
+from types import CodeType
 
 from malachi_model.checker.support.checkouts import FOLDERS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.results import SIDES, Gap, Subject
-from malachi_model.checker.versions.definitions import Definition, definitions, parse_stripped
+from malachi_model.checker.versions.branches import OUTCOMES, Branch, edited_branches
+from malachi_model.checker.versions.definitions import (
+    Change,
+    Definition,
+    changed_definitions,
+    definitions_by_name,
+    parse_stripped,
+)
+from malachi_model.checker.versions.probes import insert_probes, reporting_to
 from malachi_model.old_names import MOVED
 
 PACKAGE = "malachi_model"
-PROBE = "__probe__"
-"""The name of the function that is called, with an id, wherever changed code is about to run."""
 SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.\w|"| import ))')
 """Matches the imports of the first release, which lack the package's name."""
 
@@ -76,115 +80,21 @@ def files_of(root: Path) -> dict[str, bytes]:
     return {path.relative_to(root).as_posix(): path.read_bytes() for path in files}
 
 
-Branch = ast.stmt | ast.expr
-Position = tuple[str, int, int, int | None, int | None]
-
-
-def position_of(node: Branch) -> Position:
-    """Return a key that identifies a node in any parse of the same source."""
-    return type(node).__name__, node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
-
-
-CONDITIONAL: Mapping[type, tuple[str, ...]] = {
-    ast.IfExp: ("body", "orelse"),
-    ast.BoolOp: ("values",),
-    ast.Lambda: ("body",),
-    ast.DictComp: ("value",),
-    ast.comprehension: ("ifs",),
-    **dict.fromkeys((ast.GeneratorExp, ast.ListComp, ast.SetComp), ("elt",)),
-}
-"""For each type of expression node, the fields that may be skipped when it is evaluated."""
-
-
-def conditional_nodes(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
-    """Yield the pieces of code under a syntax node that may or may not run, each with a key.
-
-    These are statements, and subexpressions that are evaluated conditionally. The key consists of
-    the code and the conditions that enclose it. Code with the same key in both versions counts as
-    unchanged.
-    """
-    tests = (getattr(node, name, None) for name in ("test", "iter", "pattern", "guard", "type"))
-    context += "".join(ast.dump(each) for each in tests if each is not None)
-    for name, value in ast.iter_fields(node):
-        for child in value if isinstance(value, list) else [value]:
-            if isinstance(child, ast.stmt) or name in CONDITIONAL.get(type(node), ()):
-                yield context + name + ast.dump(child), child
-                yield from conditional_nodes(child, context + name)
-            elif isinstance(child, ast.AST):
-                yield from conditional_nodes(child, context)
-
-
-def conditions(node: ast.AST) -> Iterator[ast.expr]:
-    """Yield each expression under a node that is used as a condition, except in assertions."""
-    found: list[ast.expr] = []
-    match node:
-        case ast.Assert():
-            return
-        case ast.If() | ast.IfExp() | ast.While():
-            found = [node.test]
-        case ast.comprehension():
-            found = node.ifs
-        case ast.BoolOp():
-            found = node.values if isinstance(node.op, ast.And) else node.values[:-1]
-        case ast.Compare():
-            found = [node]
-        case _:
-            pass
-    yield from (each for each in found if not isinstance(each, ast.Constant))
-    for child in ast.iter_child_nodes(node):
-        yield from conditions(child)
-
-
-Event = Literal["ran", "was false", "was true"]
-
-
-class ProbeInserter(ast.NodeTransformer):
-    """Rewrites a syntax tree so that changed code reports when it runs.
-
-    It inserts a call (a probe) before the given statements and expressions, and around the given
-    conditions.
-    """
-
-    def __init__(self, numbers: Mapping[tuple[Position, Event], int]) -> None:
-        self._numbers = numbers
-
-    def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        """Return the syntax node with the calls inserted that report when it runs."""
-        self.generic_visit(node)
-        if not isinstance(node, Branch):
-            return node
-        ran = self._numbers.get((position_of(node), "ran"))
-        false = self._numbers.get((position_of(node), "was false"))
-        if isinstance(node, ast.stmt):
-            return node if ran is None else [ast.Expr(self._probe_call(node, ran)), node]
-        probed = node if false is None else self._probe_call(node, false, node)
-        return (
-            probed if ran is None else ast.BoolOp(ast.Or(), [self._probe_call(node, ran), probed])
-        )
-
-    def _probe_call(self, at: Branch, number: int, *value: ast.expr) -> ast.expr:
-        """Return the syntax of a call that reports that the probe `number` ran."""
-        call = ast.Call(ast.Name(PROBE, ast.Load()), [ast.Constant(number), *value], [])
-        return ast.copy_location(call, at)
-
-
 @dataclass(frozen=True, slots=True)
 class CodeProbe:
-    """A piece of code that only one version has, watched to see whether it runs."""
+    """A branch that only one version has, watched to see whether it is taken."""
 
     side: int
     path: str
     function: str
-    position: Position
-    event: Event = "ran"
+    branch: Branch
 
-    @property
-    def noun(self) -> str:
-        """What a report calls this code. An expression can be skipped although its line runs."""
-        if self.event != "ran":
-            return "a condition"
-        is_expression = issubclass(getattr(ast, self.position[0]), ast.expr)
-        return "part of the line" if is_expression else "code"
+    def complaint(self, where: str) -> str:
+        """Say that no run has taken the branch, which may be only a part of its line."""
+        if self.branch.kind in OUTCOMES:
+            return f"a condition at {where} never was {self.branch.kind.name.lower()}"
+        is_block = isinstance(self.branch.node, ast.stmt | ast.match_case | ast.ExceptHandler)
+        return f"{'code' if is_block else 'part of the line'} at {where} never ran"
 
 
 class Sources:
@@ -228,65 +138,35 @@ class Sources:
             where = f"{path}:{getattr(error, 'lineno', None) or 1}"
             said = f"{where}: {getattr(error, 'msg', error)}"
             raise CommandError(f"the {SIDES[side]} version is no valid Python: {said}") from None
-        found: dict[str, Definition] = {}
-        times = Counter[str]()
-        for name, each in definitions(tree.body):
-            times[name] += 1
-            found[name if times[name] == 1 else f"{name} ({times[name]})"] = each
-        return found
+        return definitions_by_name(tree)
 
-    def _changed_definitions(
-        self, path: str
-    ) -> Iterator[tuple[str, Definition | None, Definition | None]]:
-        """Yield each changed definition's name, old and new form; skip added or removed imports."""
-        before, after = self._definitions(0, path), self._definitions(1, path)
-        for name, either in (before | after).items():
-            old, new = before.get(name), after.get(name)
-            is_import = isinstance(either.node, ast.Import | ast.ImportFrom)
-            if old.text != new.text if old and new else not is_import:
-                yield name, old, new
+    def _changed_definitions(self, path: str) -> Iterator[Change]:
+        return changed_definitions(self._definitions(0, path), self._definitions(1, path))
 
     def _add_probes(
         self, side: int, path: str, name: str, own: Definition | None, other: Definition | None
     ) -> None:
-        """Watch each branch and condition that `own` has and `other` lacks, to see if it runs."""
+        """Watch each branch in which `own` differs from `other`, to see if it is taken."""
         if own is not None and isinstance(own.node, ast.FunctionDef):
-            shared = dict(conditional_nodes(other.node)) if other else {}
-            self.probes += (
-                CodeProbe(side, path, name, position_of(node))
-                for text, node in conditional_nodes(own.node)
-                if text not in shared or node in own.node.body[:1]
-            )
-            known = {ast.dump(each) for each in conditions(other.node)} if other else set()
-            for node in dict.fromkeys(conditions(own.node)):
-                if ast.dump(node) not in known:
-                    probe = partial(CodeProbe, side, path, name, position_of(node))
-                    self.probes += probe("was false"), probe("was true")
+            branches = edited_branches(own.node, other.node if other else None)
+            # A report names a function's first miss, and code that never ran is the clearest.
+            branches.sort(key=lambda branch: branch.kind in OUTCOMES)
+            self.probes += (CodeProbe(side, path, name, branch) for branch in branches)
 
-    def record_probe(self, number: int, value: object = None) -> object:
-        """Record that the changed code with the id `number` ran, and return `value`.
-
-        A condition has two ids: `number` is recorded if `value` is false, and `number + 1` if it is
-        true.
-        """
-        self.ran.add(number + bool(value))
-        return value
-
-    def instrument(self, side: int, path: str, source: str) -> ast.Module | str:
-        """Return a module's syntax tree, rewritten so that its changed code reports when it runs.
-
-        If the module has no such code, return its source unchanged.
-        """
-        numbers = {
-            (each.position, each.event): number
-            for number, each in enumerate(self.probes)
-            if (each.side, each.path) == (side, path)
-        }
-        if not numbers:
-            return source
+    def compile_module(self, side: int, path: str, source: str) -> CodeType:
+        """Compile a module of one version so that its changed branches report to `ran`."""
+        file = self.roots[side] / path
+        labels: dict[str, dict[int, int]] = {}
+        for index, probe in enumerate(self.probes):
+            if (probe.side, probe.path) == (side, path):
+                labels.setdefault(probe.function, {})[probe.branch.number] = index
+        if not labels:
+            return compile(source, file, "exec")
         tree = ast.parse(source)
-        ProbeInserter(numbers).visit(tree)
-        return ast.fix_missing_locations(tree)
+        for name, definition in definitions_by_name(tree).items():
+            if name in labels and isinstance(definition.node, ast.FunctionDef):
+                insert_probes(definition.node, labels[name])
+        return reporting_to(self.ran, compile(tree, file, "exec"))
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
         """Yield a "not compared" note for changed code that never ran, or that cannot be run."""
@@ -297,8 +177,8 @@ class Sources:
                 lines.setdefault(each.side, each)
         for (_, function), lines in missed.items():
             first = lines[max(lines)]
-            where = f"{first.path}:{first.position[1]} of the {SIDES[first.side]} version"
-            yield Gap("code", function, f"{first.noun} at {where} never {first.event}")
+            where = f"{first.path}:{first.branch.line} of the {SIDES[first.side]} version"
+            yield Gap("code", function, first.complaint(where))
         yield from self.declarations
         for path in self.paths:
             role = role_of(path)

@@ -27,7 +27,7 @@ from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, has_sources, working_copy
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.tools.compare.changed_code import PACKAGE, PROBE, Sources, source_of
+from malachi_model.checker.tools.compare.changed_code import PACKAGE, Sources, source_of
 from malachi_model.checker.tools.compare.results import error_line
 from malachi_model.old_names import MOVED
 
@@ -243,9 +243,8 @@ class Loader(SourceFileLoader):
         """Execute the module's source, rewritten so that its changed code reports when it runs."""
         importer, sources = self._importer, self._importer.sources
         path = self._file.relative_to(importer.root).as_posix()
-        code = sources.instrument(importer.side, path, source_of(self._file, importer.package))
-        vars(module)[PROBE] = sources.record_probe
-        exec(compile(code, self._file, "exec"), vars(module))  # noqa: S102 - what an import does
+        code = sources.compile_module(importer.side, path, source_of(self._file, importer.package))
+        exec(code, vars(module))  # noqa: S102 - what an import does
 
 
 def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:

@@ -8,7 +8,7 @@ are replaced in every module that imported them by name.
 import ast
 import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from operator import itemgetter
 from types import CodeType, FunctionType, ModuleType
@@ -16,6 +16,8 @@ from typing import Any
 
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
 from malachi_model.checker.tools.mutants.operators import Module, named_functions
+from malachi_model.checker.versions.branches import Kind, branches_in
+from malachi_model.checker.versions.probes import Labels, insert_probes, reporting_to
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
@@ -105,17 +107,8 @@ def loads_cleanly(name: str, code: CodeType) -> bool:
     return True
 
 
-BODIES = ("body", "orelse", "finalbody")
-HITS = "_hits"
-"""The name of the global array that records which statements of a module have run."""
-
 Probe = tuple[str, int]
 """Identifies a statement of the reference for coverage: its module's name and its line."""
-
-
-def probes_of(page: Module) -> tuple[Probe, ...]:
-    """Return (module name, line) of each statement in a module's functions, in source order."""
-    return tuple((page.name, node.lineno) for node in _function_statements(page.tree))
 
 
 def probe_of(mutant: Mutant) -> Probe | None:
@@ -126,9 +119,16 @@ def probe_of(mutant: Mutant) -> Probe | None:
     if mutant.name.split(":")[1] == OUTSIDE:
         return None
     page, edit = mutant.page, mutant.edit
-    statements = _function_statements(page.tree)
+
+    def surrounds(node: ast.stmt) -> bool:
+        return page.start(node) <= edit.start and edit.end <= page.end(node)
+
     around = [
-        node for node in statements if page.start(node) <= edit.start and edit.end <= page.end(node)
+        node
+        for _, function in named_functions(page.tree)
+        for outer in filter(surrounds, function.body)
+        for node in ast.walk(outer)
+        if isinstance(node, ast.stmt) and surrounds(node)
     ]
     return page.name, max(around, key=page.start).lineno
 
@@ -140,61 +140,29 @@ class CoverageProbes:
     """
 
     def __init__(self, pages: Sequence[Module]) -> None:
-        self.known = [probe for page in pages for probe in probes_of(page)]
-        self.hits = bytearray(len(self.known))
-        first = 0
+        self.known: list[Probe] = []
+        self._taken: set[int] = set()
+        """The indexes in `known` of the statements that have run."""
         for page in pages:
-            install_mutant(page.name, compile(_with_probes(page, first), str(page.path), "exec"))
-            vars(sys.modules[f"{REFERENCE}.{page.name}"])[HITS] = self.hits
-            first += len(probes_of(page))
+            tree = ast.parse(page.source)
+            for _, function in named_functions(tree):
+                insert_probes(function, self._label_statements(page, function))
+            code = compile(tree, str(page.path), "exec")
+            install_mutant(page.name, reporting_to(self._taken, code))
+
+    def _label_statements(self, page: Module, function: ast.FunctionDef) -> Labels:
+        labels = {}
+        for branch in branches_in(function):
+            if branch.kind is Kind.STATEMENT:
+                labels[branch.number] = len(self.known)
+                self.known.append((page.name, branch.line))
+        return labels
 
     def reset(self) -> None:
         """Reset the record of which statements ran, and clear all function caches."""
-        self.hits[:] = bytes(len(self.hits))
+        self._taken.clear()
         clear_caches()
 
     def executed_statements(self) -> list[Probe]:
         """Return (module name, line) of each statement that has run since the last `reset`."""
-        return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
-
-
-def _function_statements(tree: ast.Module) -> Iterator[ast.stmt]:
-    for _, function in named_functions(tree):
-        yield from _nested_statements(function.body)
-
-
-def _nested_statements(body: list[ast.stmt]) -> Iterator[ast.stmt]:
-    """Yield every statement of a body, including nested ones, but not docstrings."""
-    for node in body:
-        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
-            continue
-        yield node
-        for inner in _child_bodies(node):
-            yield from _nested_statements(inner)
-
-
-def _child_bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
-    yield from (getattr(node, name) for name in BODIES if getattr(node, name, []))
-    yield from (case.body for case in getattr(node, "cases", []))
-
-
-def _with_probes(page: Module, first: int) -> ast.Module:
-    """Return a module's syntax tree with a coverage marker for each statement in a function.
-
-    The markers are numbered from `first`.
-    """
-    tree = ast.parse(page.source)
-    numbers = {id(node): first + place for place, node in enumerate(_function_statements(tree))}
-    for _, function in named_functions(tree):
-        _insert_probes(function.body, numbers)
-    return ast.fix_missing_locations(tree)
-
-
-def _insert_probes(body: list[ast.stmt], numbers: dict[int, int]) -> None:
-    """Insert a coverage marker before each statement whose `id` is in `numbers`, recursively."""
-    for node in list(body):
-        if id(node) in numbers:
-            (probe,) = ast.parse(f"{HITS}[{numbers[id(node)]}] = 1").body
-            body.insert(body.index(node), ast.copy_location(probe, node))
-            for inner in _child_bodies(node):
-                _insert_probes(inner, numbers)
+        return [self.known[index] for index in sorted(self._taken)]
