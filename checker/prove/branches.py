@@ -9,16 +9,17 @@ stays true when lines move.
 
 import ast
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import cache
-from types import CodeType, FunctionType, ModuleType
+from types import ModuleType
 from typing import NamedTuple
 
+from malachi_model.checker.prove.edited_branches import edited_probes_in
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.branches import Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, ProbedFile, running
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running, unexercised
 
 _EVENTS = {
     Kind.CALL: "it is called",
@@ -51,41 +52,63 @@ class Branch(NamedTuple):
         return f'{self.path}:{self.line}: no path takes "{self.name}"'
 
 
+class _File(NamedTuple):
+    """A file of the roles with its probes."""
+
+    probed: ProbedFile
+    branches: list[Branch]
+    edited: list[tuple[Probe, str]]
+    """Each edited branch, with the label under which a path reports it."""
+
+
 def branches_of(modules: Iterable[ModuleType]) -> list[Branch]:
     """Return the branches of the functions and methods of some modules."""
-    return [branch for module in modules for branch in _probed(str(module.__file__))[1]]
+    return [it for module in modules for it in _probed(module, has_edits=False).branches]
+
+
+def untaken_edits(modules: Iterable[ModuleType], taken: Collection[str]) -> list[Probe]:
+    """Return the outermost edited branches of some modules that are not among the `taken` ones."""
+    edited = [each for module in modules for each in _probed(module, has_edits=True).edited]
+    passed = {probe.name for probe, label in edited if label in taken}
+    return unexercised((probe for probe, _ in edited), passed)
 
 
 @contextmanager
-def probing(modules: Iterable[ModuleType]) -> Iterator[set[str]]:
+def probing(modules: Iterable[ModuleType], *, has_edits: bool) -> Iterator[set[str]]:
     """Within the block, each branch of some modules adds its name to the yielded set.
 
-    A function whose code is not that of its file gets no probes, and so counts as never called.
+    With `has_edits`, so does each edited statement, for `untaken_edits`. A function whose code is
+    not that of its file gets no probes, and so counts as never called.
     """
     taken: set[str] = set()
-    codes: dict[FunctionType, CodeType] = {}
-    for module in modules:
-        probed, _ = _probed(str(module.__file__))
-        codes |= probed.codes(filter(probed.is_source_of, functions_in(module)), taken)
-    with running(codes):
+    with ExitStack() as undo:
+        for module in modules:
+            probed = _probed(module, has_edits=has_edits).probed
+            functions = filter(probed.is_source_of, functions_in(module))
+            undo.enter_context(running(probed.codes(functions, taken)))
         yield taken
 
 
 @cache
-def _probed(file: str) -> tuple[ProbedFile, list[Branch]]:
-    """Return a file with its probes, and their branches."""
+def _probed(module: ModuleType, *, has_edits: bool) -> _File:
+    file = str(module.__file__)
     path = path_in_model(file) or file
-    module = path.removeprefix("reference/").removesuffix(".py").replace("/", ".")
-    listed: list[Branch] = []
+    prefix = path.removeprefix("reference/").removesuffix(".py").replace("/", ".")
+    branches: list[Branch] = []
+    edited: list[tuple[Probe, str]] = []
 
     def label(function: str, node: ast.FunctionDef) -> Labels:
         labels, counts = {}, Counter[str]()
         for branch in branches_in(node):
             if branch.kind in _EVENTS:
-                name = f"{module}.{function}: {_EVENTS[branch.kind].format(branch.code)}"
+                name = f"{prefix}.{function}: {_EVENTS[branch.kind].format(branch.code)}"
                 counts[name] += 1
                 labels[branch.number] = name if counts[name] == 1 else f"{name} ({counts[name]})"
-                listed.append(Branch(labels[branch.number], path, branch.line))
+                branches.append(Branch(labels[branch.number], path, branch.line))
+        if has_edits:
+            for number, probe in edited_probes_in(path, function).items():
+                # A branch has only one probe, so an edited one keeps the name that it has already.
+                edited.append((probe, labels.setdefault(number, probe.name)))
         return labels
 
-    return ProbedFile(file, label), listed
+    return _File(ProbedFile(file, label), branches, edited)

@@ -1,11 +1,13 @@
 """Keeps a proof from passing an edited line that none of its paths has run.
 
-This is for the rules outside `reference/target`, of which each proof runs only a part. So it looks
-only at what was edited since the rules were recorded, in the functions that the proof calls.
+A proof runs only a part of the rules outside `reference/target`, so it cannot be asked to take all
+their branches. It is asked to take those that were edited since the rules were recorded, in the
+functions that it calls. For example, if `record_seal` gains a guard that no path makes true, the
+proof is undecided. For the roles of the target, `branches` asks for more.
 """
 
 import ast
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
 from importlib import import_module
@@ -14,22 +16,28 @@ from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running, unexercised
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
 from malachi_model.checker.versions.rule_copies import module_of
-from malachi_model.checker.versions.rule_edits import RuleEdit, rule_edit
+from malachi_model.checker.versions.rule_edits import rule_edit
 
 EXERCISED = "exercised"
 """The field of a result that has the probes which its paths have passed."""
 
 
 @cache
-def _edit() -> RuleEdit | None:
-    return rule_edit() if are_rules_edited() else None
+def _probes_by_function() -> Mapping[tuple[str, str], Mapping[int, Probe]]:
+    edit = rule_edit()
+    return {} if edit is None else edit.current_probes
+
+
+def edited_probes_in(path: str, function: str) -> Mapping[int, Probe]:
+    """Return the probes of an edited function by the numbers of their branches; else none."""
+    return _probes_by_function().get((path, function), {})
 
 
 def edited_probes() -> list[Probe]:
-    """Return the probes of the edited code."""
-    edit = _edit()
-    probes = () if edit is None else edit.probes
-    return [it for it in probes if not (it.is_recorded or it.path.startswith("reference/target/"))]
+    """Return the probes of the edited code outside the target."""
+    functions = _probes_by_function().values() if are_rules_edited() else ()
+    probes = (probe for function in functions for probe in function.values())
+    return [it for it in probes if not it.path.startswith("reference/target/")]
 
 
 @contextmanager
@@ -45,15 +53,15 @@ def probing_edits() -> Iterator[set[str]]:
 
 
 def _labels(path: str, function: str, _node: ast.FunctionDef) -> Labels:
-    edit = _edit()
-    probes = {} if edit is None else edit.current_probes.get((path, function), {})
-    return {number: probe.name for number, probe in probes.items()}
+    return {number: probe.name for number, probe in edited_probes_in(path, function).items()}
+
+
+def complaint_about(probe: Probe) -> str:
+    """Say where an edited branch is, and what no path has done there."""
+    return f"{probe.path}:{probe.line} in {probe.function}: in the proof, {probe.missing}"
 
 
 def untried_edits(taken: Collection[str]) -> list[str]:
     """Describe each edited branch that was not taken, although its function was called."""
-    return [
-        f"{probe.path}:{probe.line} in {probe.function}: in the proof, {probe.missing}"
-        for probe in unexercised(edited_probes(), taken)
-        if probe.within is not None
-    ]
+    missed = unexercised(edited_probes(), taken)
+    return [complaint_about(probe) for probe in missed if probe.within is not None]

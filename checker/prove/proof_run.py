@@ -305,7 +305,7 @@ class ProverThread(Thread):
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
-                env=os.environ | {"PYTHONPATH": prover_pythonpath()},
+                env=os.environ | {"PYTHONPATH": prover_pythonpath(), "PYTHONHASHSEED": HASH_SEED},
                 # A terminal's Ctrl-C is for us alone: it reaches no process of another group.
                 process_group=0,
             )
@@ -352,6 +352,9 @@ def main() -> None:
         answers.flush()
 
 
+HASH_SEED = "0"
+"""Every prover process hashes strings with this seed. A rule that stops early in a `Map` follows
+the order of its keys' hashes, so with a random seed the number of paths would vary."""
 UNCACHED = "uncached"
 BROKEN_RULE = "broken rule"
 """The only field of a result if a rule has misbehaved: the arguments of its RuleError."""
@@ -373,7 +376,8 @@ class Proofs:
         try:
             about = asked.segments, asked.laws, asked.without, asked.repairs, asked.replicas
             edits = repr(edited_probes())
-            self._verdicts = VerdictCache((run_obligation, rules, *about, edits), runner=__name__)
+            root = (run_obligation, rules, *about, edits)
+            self._verdicts = VerdictCache(root, runner=__name__, hash_seed=HASH_SEED)
         except UnknownValueError as error:
             self._reason = str(error)
 

@@ -16,7 +16,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
-from malachi_model.checker.versions.edits import Edit, committed_functions
+from malachi_model.checker.versions.edits import Edit, old_functions
 
 Act = tuple[Stepper, tuple[Any, ...], Task, int | None]
 """An act as `tasks_in` yields it, with the state in which it begins."""
@@ -30,7 +30,7 @@ class Effect(NamedTuple):
     functions: tuple[str, ...]
     """The edited functions that run in it."""
     base: str
-    """The name of the commit that it differs from."""
+    """The name of the version that it differs from."""
     act: int = 0
     """If the step is an audit, the place of its first act that differs, from 1; or else 0."""
     act_words: str = ""
@@ -38,7 +38,7 @@ class Effect(NamedTuple):
 
 
 def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect | None:
-    """Replay a trace with the base commit's code, and return the first step that differs.
+    """Replay a trace with the code before the edits, and return the first step that differs.
 
     A step differs if that code does not lead to its label and state. The last one also differs if
     that code keeps the invariant. None if no step differs, or if the old code does not run with the
@@ -48,7 +48,7 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
         return None
     audit = _acts_of_audit(scope.build(), trace)
     edited_results = [*map(_result_of, audit)]
-    with suppress(Exception), committed_functions(edits) as names:
+    with suppress(Exception), old_functions(edits) as names:
         base = next(iter(edits)).base.name
         model, before = scope.build(), trace.initial
         for number, move in enumerate(trace.moves, 1):

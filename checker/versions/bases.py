@@ -1,4 +1,7 @@
-"""Finds the commits that the user's edits are compared with, such as a pull request's base."""
+"""Finds the commit on which the user's work is based, such as the base of a pull request.
+
+Reports use it to name edited invariants and models. The rules are never compared with it.
+"""
 
 import json
 import os

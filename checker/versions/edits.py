@@ -1,7 +1,15 @@
-"""Finds the definitions of the model that differ from a base commit, and runs their old code."""
+"""Names the edited definitions for the report of a failure, and runs their old code.
+
+For example, a report ends with "Edited since the rules were recorded: record_seal", and marks the
+first step of the counterexample that the old `record_seal` does not take.
+
+The rules are always compared with the recorded rules. The invariants and the checker's models have
+no record, so git supplies their old text. That only adds names to a report: no outcome of an edit,
+no proof and no record depends on git.
+"""
 
 import ast
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from copy import copy
 from importlib import import_module
@@ -10,25 +18,39 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.versions.bases import LAST_COMMIT, Base, bases, git
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.versions.bases import Base, bases, git
 from malachi_model.checker.versions.definitions import changed_definitions, stripped_definitions
+from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
-WATCHED = ("spec/*.py", "reference/*.py", "checker/model/*.py")
-"""The files in which edits are looked for, as patterns of git: `*` also matches folders."""
+UNRECORDED = ("spec/*.py", "checker/model/*.py")
+"""The files that are compared with a commit, as patterns of git: `*` also matches folders."""
 MOST = 4
 """The most edits that a sentence names."""
-HEAD = Base(INSTALLED, "HEAD", LAST_COMMIT)
+
+
+class OldVersion(NamedTuple):
+    """What an edited file is compared with."""
+
+    name: str
+    """What a report calls it, after "differs from"."""
+    since: str
+    """What a report calls it after "edited since"."""
+    text_of: Callable[[str], str]
+    """Returns the text that a file has in it, or "" if it lacks the file."""
+
+
+RECORDED = OldVersion("the recorded rules", "the rules were recorded", recorded_text)
 
 
 class Edit(NamedTuple):
-    """A function, class or constant that was changed, added or removed since a commit."""
+    """A function, class or constant that was changed, added or removed."""
 
     name: str
     path: str
     line: int
     """The first line of it that differs."""
-    base: Base = HEAD
+    base: OldVersion = RECORDED
 
     @property
     def is_rule(self) -> bool:
@@ -37,35 +59,47 @@ class Edit(NamedTuple):
 
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""
-        return {"name": self.name, "file": self.path, "line": self.line, "since": self.base.name}
+        return {"name": self.name, "file": self.path, "line": self.line, "since": self.base.since}
 
 
 def edited_definitions() -> list[Edit]:
-    """Return the edits of this program's sources since the first of `bases` that differs.
+    """Return the edits of this program's sources: those of the rules first, and then the others."""
+    return [*_edits_of_rules(), *_edits_of_the_model()]
 
-    Rules come before edits of the model and the specification, and uncommitted files first.
-    """
+
+def _edits_of_rules() -> Iterator[Edit]:
+    # The caller is reporting a failure already, which may well be a damaged record or a typo.
+    with suppress(CommandError):
+        for file, (old, new) in differing_texts().items():
+            with suppress(SyntaxError, ValueError):
+                yield from edits_between(f"reference/{file}", old, new) if new else ()
+
+
+def _edits_of_the_model() -> list[Edit]:
+    """Return the edits since the first of `bases` that differs, those not yet committed first."""
     for base in bases():
         if found := list(_edits_since(base)):
             recent = _changed_files(base._replace(commit="HEAD"))
-            return sorted(found, key=lambda each: (not each.is_rule, each.path not in recent))
+            return sorted(found, key=lambda each: each.path not in recent)
     return []
 
 
 def _changed_files(base: Base) -> list[str]:
-    """Return the watched files that differ from a commit, or are new."""
-    changed = git(base.root, "diff", "--name-only", "--relative", "-z", base.commit, "--", *WATCHED)
-    new = git(base.root, "ls-files", "--others", "--exclude-standard", "-z", "--", *WATCHED)
+    """Return the files of `UNRECORDED` that differ from a commit, or are new."""
+    files = "--", *UNRECORDED
+    changed = git(base.root, "diff", "--name-only", "--relative", "-z", base.commit, *files)
+    new = git(base.root, "ls-files", "--others", "--exclude-standard", "-z", *files)
     return [each for each in (changed + new).split("\0") if each]
 
 
 def _edits_since(base: Base) -> Iterator[Edit]:
     """Yield the edits since a commit, except those of deleted files."""
+    old = OldVersion(base.name, base.name, base.text_of)
     for path in _changed_files(base):
         with suppress(OSError, SyntaxError, ValueError):  # a deleted file, or one that is not used
             new = (base.root / path).read_text("utf-8-sig")
             found = edits_between(path, base.text_of(path), new)
-            yield from (each._replace(base=base) for each in found)
+            yield from (each._replace(base=old) for each in found)
 
 
 def ranked(edits: Sequence[Edit], first: Collection[str]) -> list[Edit]:
@@ -75,9 +109,12 @@ def ranked(edits: Sequence[Edit], first: Collection[str]) -> list[Edit]:
 
 def edits_sentence(edits: Sequence[Edit], first: Collection[str] = ()) -> str:
     """Return a sentence that names some edits with their places, beginning with `first`."""
-    places = [f"{each.name} ({each.path}:{each.line})" for each in ranked(edits, first)[:MOST]]
+    shown, groups = ranked(edits, first)[:MOST], []
+    for since in dict.fromkeys(each.base.since for each in shown):
+        places = [f"{it.name} ({it.path}:{it.line})" for it in shown if it.base.since == since]
+        groups.append(f"since {since}: {', '.join(places)}")
     rest = f" and {len(edits) - MOST} more" if edits[MOST:] else ""
-    return f"Edited since {edits[0].base.name}: {', '.join(places)}{rest}"
+    return f"Edited {'; '.join(groups)}{rest}"
 
 
 def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
@@ -98,8 +135,8 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
 
 
 @contextmanager
-def committed_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
-    """Give the edited functions the code of their base commit, inside the `with` block.
+def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
+    """Give the edited functions their old code, inside the `with` block.
 
     Yields their names, keyed by that code. A function stays the same object, so all who hold it
     run the old code. What was removed from its module is put back. Other edits stay in force.

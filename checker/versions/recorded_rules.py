@@ -1,6 +1,11 @@
 """The recorded rules: a copy of the modules of `reference` as `check --record` last accepted them.
 
-They show what an edit has changed, and whether a run did harm before it, too.
+They are the one baseline of the rules: *edited* always means "differs from the recorded rules",
+whether `check`, `prove` or a report of a failure says so. For example, an edit stays an edit after
+it is committed, and ceases to be one when `check --record` accepts it.
+
+Git cannot merge two versions of a zip file. So if two branches each record an edit, their merge
+has to keep one of the two records, and the other branch's edit counts as an edit again.
 
 The copy ships with the package, because a wheel has no git history, and in CI the edit is already
 committed. It is a zip file, which Python can import, and which a search or a replacement in the
@@ -41,15 +46,27 @@ def recorded_sources() -> Mapping[str, bytes]:
         ) from None
 
 
+def differing_texts() -> dict[str, tuple[str, str]]:
+    """Return the recorded and the current text of each module in which they differ, if only a bit.
+
+    A version that lacks the module has an empty text.
+    """
+    current, recorded = current_sources(), recorded_sources()
+    return {
+        name: (_decoded(recorded.get(name, b"")), _decoded(current.get(name, b"")))
+        for name in sorted({*current, *recorded})
+        if current.get(name) != recorded.get(name)
+    }
+
+
 def edited_files() -> list[str]:
     """Return the modules that differ from the recorded ones in more than comments and types."""
-    current, recorded = current_sources(), recorded_sources()
-    return [
-        name
-        for name in sorted({*current, *recorded})
-        if (new := current.get(name)) != (old := recorded.get(name))
-        and (new is None or old is None or _code_in(new) != _code_in(old))
-    ]
+    return [name for name, (old, new) in differing_texts().items() if _form(old) != _form(new)]
+
+
+def recorded_text(path: str) -> str:
+    """Return the recorded text of a file such as `reference/store.py`; "" if there is none."""
+    return _decoded(recorded_sources().get(path.removeprefix("reference/"), b""))
 
 
 @cache
@@ -58,13 +75,16 @@ def are_rules_edited() -> bool:
     return any(not name.startswith(TARGET) for name in edited_files())
 
 
-def _code_in(source: bytes) -> str:
-    return form_of(parse_stripped(source.decode("utf-8-sig", "replace"), is_typed=False))
+def _decoded(source: bytes) -> str:
+    return source.decode("utf-8-sig", "replace")
 
 
-def record_rules() -> None:
-    """Make the current rules the recorded ones. Raises CommandError if that fails."""
-    sources = current_sources()
+def _form(text: str) -> str:
+    return form_of(parse_stripped(text, is_typed=False))
+
+
+def record_rules(sources: Mapping[str, bytes]) -> None:
+    """Make some rules the recorded ones. Raises CommandError if that fails."""
     try:
         if recorded_sources() == sources:
             return

@@ -63,6 +63,10 @@ class RuleCopy:
 
         return missing
 
+    def evaluate(self, module: str, expression: str) -> object:
+        """Return the value of an expression, such as a constant's name, in one of its modules."""
+        return eval(expression, vars(self._module(module)))  # noqa: S307 - the project's own rules
+
     def own_class(self, shared: type) -> type:
         """Return a shared class as this version declares it, once its module is loaded."""
         return self._own_classes.get(shared, shared)

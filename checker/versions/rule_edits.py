@@ -1,4 +1,10 @@
-"""The edit of `reference` since its rules were recorded: what differs, and what that can affect."""
+"""The edit of `reference` since its rules were recorded: what differs, and what that can affect.
+
+For example, `majority` in `values.py` is edited. `RuleEdit` then finds that one definition differs,
+and that `store.step` may use it, through other functions. It loads a copy of each version, in which
+the edited branches of `majority` have probes. A caller gives the same step to both copies: another
+result shows that the edit changes behaviour, and `taken` shows how much of the edit has run.
+"""
 
 import ast
 import re
@@ -6,10 +12,16 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.versions.bases import Base
 from malachi_model.checker.versions.branches import edited_branches
+from malachi_model.checker.versions.declarations import (
+    Copies,
+    computed_change,
+    is_shared,
+    is_silent_change,
+    text_of,
+)
 from malachi_model.checker.versions.definitions import (
+    Change,
     Definition,
     definitions,
     definitions_by_name,
@@ -24,12 +36,11 @@ from malachi_model.checker.versions.recorded_rules import (
 )
 from malachi_model.checker.versions.rule_copies import RuleCopy, module_of
 
-RECORD = Base(INSTALLED, "HEAD", "the rules were recorded")
 CLAUSE = re.compile(r"[A-Z]{3}-\d+")
 
 
 class Declaration(NamedTuple):
-    """An edited part of a class, such as a default, which both copies of the rules share."""
+    """An edited constant, default or part of a class, with its text in each version."""
 
     edit: Edit
     before: str
@@ -42,21 +53,21 @@ class _Version:
     def __init__(self, sources: Mapping[str, bytes]) -> None:
         self.texts = {file: source.decode("utf-8-sig") for file, source in sources.items()}
         self.definitions: dict[str, Definition] = {}
-        self._by_file: dict[str, Mapping[str, Definition]] = {}
+        self.by_file: dict[str, Mapping[str, Definition]] = {}
         for file, text in self.texts.items():
             module = module_of(file)
-            own = self._by_file[file] = stripped_definitions(text)
+            own = self.by_file[file] = stripped_definitions(text)
             self.definitions |= {f"{module}.{name}": each for name, each in own.items()}
         self.methods = {
             f"{module_of(file)}.{name}": name.rpartition(".")[2]
-            for file, own in self._by_file.items()
+            for file, own in self.by_file.items()
             for name, each in own.items()
             if "." in name and isinstance(each.node, ast.FunctionDef)
         }
 
     def uses(self) -> Iterator[tuple[str, str]]:
         """Yield the pairs of a definition and one that it may use."""
-        for file, own in self._by_file.items():
+        for file, own in self.by_file.items():
             module = module_of(file)
             for name, definition in own.items():
                 user = f"{module}.{name}"
@@ -64,7 +75,7 @@ class _Version:
                     yield user, definition.declared
                 elif not isinstance(definition.node, ast.ClassDef):
                     yield from ((user, used) for used in self._used_in(definition.node, module))
-                if "." in name and _is_shared(name, definition):
+                if "." in name and is_shared(name, definition):
                     yield user.rpartition(".")[0], user
 
     def _used_in(self, definition: ast.stmt, module: str) -> Iterator[str]:
@@ -87,13 +98,6 @@ def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
     while more := {used for user, used in uses if user in found} - found:
         found |= more
     return found
-
-
-def _is_shared(name: str, definition: Definition) -> bool:
-    """Whether a definition is part of a class, and no method that code calls by its name."""
-    if isinstance(definition.node, ast.FunctionDef):
-        return name.endswith("__")
-    return "." in name or isinstance(definition.node, ast.ClassDef)
 
 
 def _full_name(edit: Edit) -> str:
@@ -126,27 +130,40 @@ class RuleEdit:
     def is_all_probed(self) -> bool:
         """Whether a call that passes no probe has its recorded result, as no value is edited."""
         return all(
-            isinstance(new.node, ast.FunctionDef) or _is_shared(edit.name, new)
+            isinstance(new.node, ast.FunctionDef) or is_shared(edit.name, new)
             for edit, _, new in self._replaced()
         )
 
     def declarations(self) -> list[Declaration]:
-        """Return the edits whose effect no comparison of the two copies can show."""
+        """Return the edits that count as a change even if no result of a run differs."""
+        return self._declarations
+
+    @cached_property
+    def _declarations(self) -> list[Declaration]:
         found = []
         for edit in self.edits:
             name = _full_name(edit)
             old, new = self._old.definitions.get(name), self._new.definitions.get(name)
-            either, owner = old or new, name.rpartition(".")[0]
-            if either is None or not _is_shared(edit.name, either):
-                continue
-            if isinstance(either.node, ast.FunctionDef):
-                is_hidden = owner in self._old.definitions and owner in self._new.definitions
-            else:
-                # A new field at the end shows in the results of the steps that set it.
-                is_hidden = bool(old and new and not _only_gains_fields(old, new))
-            if is_hidden:
-                found.append(Declaration(edit, _text_of(old), _text_of(new)))
-        return found
+            owner = name.rpartition(".")[0]
+            is_in_both = owner in self._old.definitions and owner in self._new.definitions
+            change = Change(edit.name, old, new)
+            if is_silent_change(change, self._copies(edit.path), is_owner_in_both=is_in_both):
+                found.append(Declaration(edit, text_of(edit.name, old), text_of(edit.name, new)))
+        return found or list(self._computed_constants())
+
+    def _computed_constants(self) -> Iterator[Declaration]:
+        """Yield each constant such as `LIMIT = limit()` that an edited function has changed."""
+        unedited = self._affected - {_full_name(each) for each in self.edits}
+        for file, own in self._new.by_file.items():
+            for name, definition in own.items():
+                is_constant = isinstance(definition.node, ast.Assign | ast.AnnAssign)
+                if is_constant and name.isidentifier() and f"{module_of(file)}.{name}" in unedited:
+                    edit = Edit(name, f"reference/{file}", definition.node.lineno)
+                    if values := computed_change(name, self._copies(edit.path)):
+                        yield Declaration(edit, *values)
+
+    def _copies(self, path: str) -> Copies:
+        return Copies(module_of(path.removeprefix("reference/")), self.recorded, self.current)
 
     def clauses(self) -> list[str]:
         """Return the clauses that the edited functions cite, or else their nearest callers."""
@@ -169,7 +186,7 @@ class RuleEdit:
             if old == new:
                 continue
             path = f"reference/{file}"
-            yield from (each._replace(base=RECORD) for each in edits_between(path, old, new))
+            yield from edits_between(path, old, new)
 
     def _replaced(self) -> Iterator[tuple[Edit, Definition, Definition]]:
         for edit in self.edits:
@@ -196,7 +213,7 @@ class RuleEdit:
                     continue
                 # A cached result passes no probe.
                 node.decorator_list = [it for it in node.decorator_list if not _is_cache(it)]
-                if full in edited and not _is_shared(name, definition):
+                if full in edited and not is_shared(name, definition):
                     self._add_probes(node, edited[full], version, other)
         methods = {short for full, short in version.methods.items() if full in self._affected}
         return RuleCopy(trees, methods, self.taken)
@@ -220,18 +237,6 @@ class RuleEdit:
 
 def _is_cache(decorator: ast.expr) -> bool:
     return ast.unparse(decorator).partition("(")[0].endswith("cache")
-
-
-def _only_gains_fields(old: Definition, new: Definition) -> bool:
-    is_class = isinstance(old.node, ast.ClassDef)
-    return is_class and new.declared.startswith(old.declared.removesuffix(")"))
-
-
-def _text_of(definition: Definition | None) -> str:
-    if definition is None:
-        return "nothing"
-    is_function = isinstance(definition.node, ast.FunctionDef)
-    return ast.unparse(definition.node) if is_function else definition.declared
 
 
 def rule_edit() -> RuleEdit | None:

@@ -268,7 +268,7 @@ def test_a_failure_names_each_edit_and_marks_the_first_step_that_differs(copy):
     (mark,) = (at for at, each in enumerate(lines) if each.startswith("    ^ "))
     marked = next(each for each in lines[mark::-1] if re.match(r" ?\d+\. ", each))
     assert marked.startswith(" 2. f1 rolls")
-    edited = " ".join(lines).partition("Edited since the last commit: ")[2]
+    edited = " ".join(lines).partition("Edited since the rules were recorded: ")[2]
     assert re.findall(r"(\w+) +\((\S+):(\d+)\)", edited)[0] == ("record_seal", ROLLING, str(line))
     assert re.findall(r"(\w+) +\(", edited) == ["record_seal", "fence"]
 
@@ -277,7 +277,7 @@ def test_an_edit_that_changes_no_step_of_a_counterexample_marks_none(copy):
     with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "pass")):
         said = copy.run("check", "client-quiet-range").stdout
 
-    assert "Edited since the last commit: record_seal (" in said
+    assert "Edited since the rules were recorded: record_seal (" in said
     assert " ^ " not in said
 
 
@@ -291,14 +291,15 @@ def test_the_old_code_runs_though_the_edit_has_removed_a_function_that_it_calls(
     assert re.search(r"(?m)^    \^ .* record_seal", said)
 
 
-def test_every_function_of_the_reference_can_run_its_committed_code(copy):
+def test_every_function_of_the_reference_can_run_its_recorded_code(copy):
     program = """
-from checker.versions.edits import INSTALLED, committed_functions, edits_between
+from checker.support.checkouts import INSTALLED
+from checker.versions.edits import edits_between, old_functions
 from checker.model.scopes.scopes import scope_named
 from checker.search.explore import search
 paths = {f"reference/{each.name}": each for each in INSTALLED.glob("reference/*.py")}
 edits = [it for name, each in paths.items() for it in edits_between(name, "", each.read_text())]
-with committed_functions(edits) as names:
+with old_functions(edits) as names:
     print(len(names) > 200, search(scope_named("client-roll").build()).verdict)
 """
     every = os.environ | copy.variables

@@ -21,6 +21,6 @@ def test_a_record_whose_compressed_data_is_damaged_is_refused_and_replaced(tmp_p
 
     with pytest.raises(CommandError, match="cannot be read"):
         recorded_rules.recorded_sources()
-    recorded_rules.record_rules()
+    recorded_rules.record_rules(recorded_rules.current_sources())
 
     assert recorded_rules.recorded_sources() == recorded_rules.current_sources()

@@ -85,6 +85,22 @@ def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_un
     assert any("beyond the bounds: target.store.locate" in line for line in news["lines"])
 
 
+def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(copy):
+    line = "if message.segment.id.range_id.topic == 'scratch': return ()"
+    text = copy.with_first_line(STORE, "locate", line)
+    # The second edit is in code that only other obligations run.
+    fence = "return fence(store, "
+    assert fence in text
+    with copy.edited(STORE, text.replace(fence, "return fence(*[store], ", 1)):
+        done = copy.run("prove", "--protocol", "target", "store", "Locate", "--runs", "0")
+
+    unreached = re.findall(rf"(?m)^UNKNOWN an edited branch: {STORE}:\d+ in (.*)", done.stdout)
+    assert done.returncode == Exit.UNDETERMINED
+    assert any(re.match(r"locate: .*'scratch'` was never true", each) for each in unreached)
+    assert any(not each.startswith("locate") for each in unreached)
+    assert "1 of 1 chosen obligation holds, but part of the edit was not" in done.stdout
+
+
 def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
     rolling, line = "reference/rolling.py", "if front is None: return ()"
     program = """

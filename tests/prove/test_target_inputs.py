@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.proofs import after_edit, reaching
 from malachi_model.checker.commands.proofs import target as command
+from malachi_model.checker.commands.proofs.target import prove_until_refuted
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.branches import branches_of
 from malachi_model.checker.prove.paths import Explorer
@@ -207,6 +208,16 @@ def test_a_quorum_that_is_right_only_for_three_replicas_is_refuted():
         (law,) = prove_obligation("a majority is fenced")["laws"]
 
     assert "b1 b2 b3 b4" in law["refuted"]["before"][0]
+
+
+@pytest.mark.slow
+def test_the_number_of_paths_does_not_depend_on_the_hash_seed(monkeypatch):
+    def paths_with(seed):
+        monkeypatch.setenv("PYTHONHASHSEED", seed)
+        (result,) = prove_until_refuted(["a frontend gets Audited"], ProofSetup(), None, 1)
+        return result["paths"]
+
+    assert paths_with("0") == paths_with("3")
 
 
 @pytest.mark.slow

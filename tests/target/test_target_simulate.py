@@ -112,7 +112,7 @@ def test_a_failing_run_names_the_edits(capsys, monkeypatch):
     monkeypatch.setattr(edits, "edited_definitions", lambda: [edit])
 
     assert run(SIMULATE) == Exit.BROKEN
-    assert "Edited since the last commit: append (" in capsys.readouterr().out
+    assert "Edited since the rules were recorded: append (" in capsys.readouterr().out
 
 
 def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):

@@ -8,10 +8,10 @@ import pytest
 
 from malachi_model.checker.support import checkouts
 from malachi_model.checker.support.checkouts import FOLDERS, differing_file
-from malachi_model.checker.versions import bases
+from malachi_model.checker.versions import bases, edits
 from malachi_model.checker.versions.edits import edited_definitions
 
-RULES = "reference/target/rules.py"
+RULES = "spec/laws/rules.py"
 TEXT = "def first():\n    return 1\ndef second():\n    return 2\n"
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
 
@@ -35,6 +35,7 @@ def root(tmp_path, monkeypatch):
     for name in ("GITHUB_BASE_REF", "GITHUB_EVENT_PATH", "GITHUB_ACTION_PATH"):
         monkeypatch.delenv(name, raising=False)
     install(made, monkeypatch)
+    monkeypatch.setattr(edits, "differing_texts", dict)
     monkeypatch.chdir(made)
     return made
 
@@ -85,9 +86,21 @@ def test_a_push_is_compared_with_the_one_before(root, tmp_path, monkeypatch):
 
 
 def test_a_file_that_is_not_yet_added_is_an_edit(root):
-    (root / "reference/new.py").write_text("def third(): ...")
+    (root / "spec/new.py").write_text("def third(): ...")
 
     assert edited() == [("third", "the last commit")]
+
+
+def test_the_rules_are_compared_with_their_record_whatever_git_has(root, monkeypatch):
+    (root / "reference/uncommitted.py").write_text(TEXT)
+    (root / RULES).write_text(TEXT.replace("2", "0"))
+    texts = {"store.py": (TEXT, TEXT.replace("1", "0")), "typo.py": (TEXT, "def (")}
+    monkeypatch.setattr(edits, "differing_texts", lambda: texts)
+
+    assert edits.edits_sentence(edited_definitions()) == (
+        "Edited since the rules were recorded: first (reference/store.py:2);"
+        f" since the last commit: second ({RULES}:4)"
+    )
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,10 @@
 """Which definitions differ between two versions of a file, and in which line."""
 
+import ast
+
 import pytest
 
+from malachi_model.checker.versions.definitions import hash_of_tree
 from malachi_model.checker.versions.edits import edits_between
 
 OLD = '''import os
@@ -33,3 +36,15 @@ def test_an_edit_is_a_change_of_code_and_has_its_first_line(old, new, found):
     edits = edits_between("file.py", OLD, OLD.replace(old, new))
 
     assert [(each.name, each.line) for each in edits] == found
+
+
+def test_the_hash_of_code_is_the_same_on_every_python():
+    source = """
+from math import pi
+def rule(n, *, more=None):
+    match n:
+        case None | 0: return f"{n:>{more}} {'a'!r}"
+    return [each for each in (u"\\U0001fae8", 0, False, "") if each]
+"""
+
+    assert hash_of_tree(ast.parse(source)) == "f0973d4499dd"

@@ -171,6 +171,41 @@ def test_a_changed_default_is_a_difference_and_a_new_field_is_none_yet():
     assert toy_edit(before, before + "    more: int = 0\n").declarations() == []
 
 
+@pytest.mark.parametrize(
+    ("source", "old", "new"),
+    [
+        ("LIMIT = 64", "64", "65"),
+        ("LIMIT: int = 64", "64", "64.0"),
+        ("LIMITS = {'a': (1, 64)}", "64", "65"),
+        ("LOW, HIGH = 1, 64", "64", "65"),
+        ("LIMIT = 1\nLIMIT += 64", "64", "65"),
+        ("def limit():\n    return 64\nLIMIT = limit()", "64", "65"),
+        ("from math import e as LIMIT", " e ", " pi "),
+        ("fits = lambda size: size < 64", "64", "65"),
+        ("def fits(size, limit=64): ...", "64", "65"),
+        ("LOW, HIGH = 1, 2\ndef fits(*, limit=LOW): ...", "=LOW", "=HIGH"),
+    ],
+)
+def test_another_value_of_a_constant_or_a_default_is_a_difference(source, old, new):
+    assert toy_edit(source, source.replace(old, new)).declarations()
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("LIMIT = 64", "LIMIT = 1 << 6"),
+        ("Size = int | None", "Size = int | float | None"),
+        ("def fits(limit=64): ...", "LIMIT = 64\ndef fits(limit=LIMIT): ..."),
+        ("def one(): return 1\nRULES = [one]", "def one(): return +1\nRULES = [one]"),
+    ],
+)
+def test_the_same_value_in_other_words_is_no_difference(before, after):
+    edit = toy_edit(before, after)
+
+    assert edit.edits
+    assert edit.declarations() == []
+
+
 @pytest.mark.slow
 def test_each_copy_runs_its_own_property_on_the_shared_class():
     sources = current_sources()

@@ -69,15 +69,14 @@ class EditCheck:
     def __init__(self, edit: RuleEdit, campaigns: Sequence[Campaign], options: str) -> None:
         """`options` are those of the command that choose its runs, each after a space."""
         self.edit, self.options = edit, options
-        watchers = [(each, each.protocol.watcher(edit)) for each in campaigns]
         self.runs = [
             EditRuns(
                 campaign.protocol,
-                NearEdit(watcher, campaign.seeds.stop),
+                NearEdit(campaign.protocol.watcher(edit), campaign.seeds.stop),
                 campaign.seeds.stop - campaign.seeds.start,  # a shard has only some of them
             )
-            for campaign, watcher in watchers
-            if watcher is not None
+            for campaign in campaigns
+            if campaign.protocol.is_concerned(edit)
         ]
         self._taken_by_imports = set(edit.taken)
         self.outcome: Outcome = "unfinished"

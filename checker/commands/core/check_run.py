@@ -12,7 +12,6 @@ from malachi_model.checker.commands.core import check_report, check_summary, che
 from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.protocols import (
-    DOCUMENTED,
     PROTOCOLS,
     RUNS,  # noqa: F401 - a released name
     TARGET_RUNS,  # noqa: F401 - a released name
@@ -42,6 +41,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
+from malachi_model.checker.support.checkouts import CHECKED
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import Show, complain
@@ -50,9 +50,11 @@ from malachi_model.checker.support.wording import DataFileError, counted
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
+    current_sources,
     edited_files,
     record_rules,
 )
+from malachi_model.checker.versions.snapshots import Snapshot
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Playing
@@ -216,8 +218,7 @@ class CheckRun(CheckState):
 
         What can break an invariant comes first, and what only explains a changed size last.
         """
-        if self.records_rules:
-            record_rules()
+        self.prepare_records()
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
         self.find_edit()
@@ -248,6 +249,13 @@ class CheckRun(CheckState):
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
         self.prove_edit()
+
+    def prepare_records(self) -> None:
+        """Take the snapshot for `--record`, and do what `--record-rules` asks for."""
+        if self.is_recording:
+            self.snapshot = Snapshot([f"{folder}/**/*.py" for folder in CHECKED])
+        if self.records_rules:
+            record_rules(current_sources())
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
         """Search the scopes and play the random runs in workers, and store the results.
@@ -287,6 +295,7 @@ class CheckRun(CheckState):
 
         if (edit := rule_edit()) is None:
             return
+        self.edit = edit
         found = EditCheck(edit, self.campaigns.campaigns, self.options)
         if found.runs or len(self.protocols) == len(PROTOCOLS):
             self.edit_check = found
@@ -319,16 +328,25 @@ class CheckRun(CheckState):
             self.edit_check.prove(self.given["workers"])
 
     def accept_rules(self) -> None:
-        """Record the rules, if this check has tried each edited file on its protocol."""
-        owners = {
-            next((it for it in PROTOCOLS if path.startswith(it.own_sources)), DOCUMENTED)
-            for path in (f"reference/{name}" for name in edited_files())
-        }
-        is_tried = self.edit_outcome not in {"not exercised", "unfinished"}
-        if self.edit_check is not None and any(report.stopped_by for _, report in self.reports):
+        """Record the rules, if every protocol that their edit concerns has tried it."""
+        assert self.snapshot is not None, "the check is recording"
+        passed = [each for each in PROTOCOLS if self.campaigns.has_passed(each)]
+        if not passed or self.edit_outcome in {"not exercised", "unfinished"}:
+            return
+        untried = [
+            protocol.name
+            for protocol in PROTOCOLS
+            if self.edit and protocol.is_concerned(self.edit) and protocol not in passed
+        ]
+        if untried:
+            complain(
+                f"the rules are not recorded, because the {' and the '.join(untried)} protocol"
+                " did not try the edit: run `malachi-model check --record`"
+            )
+        elif self.edit_check is not None and any(report.stopped_by for _, report in self.reports):
             complain("the rules are not recorded, as a search did not end: --record-rules does it")
-        elif is_tried and all(map(self.campaigns.has_passed, owners or [DOCUMENTED])):
-            record_rules()
+        else:
+            record_rules(self.snapshot.rules)
             if self.edit_check is not None:
                 self.edit_check.is_recorded = True
 
@@ -525,6 +543,10 @@ class CheckRun(CheckState):
             complain("nothing is recorded, because the check has failed")
         elif REQUEST.is_made and (are_rules_edited() or self.edit_check):
             complain("nothing is recorded, because the check of the edited rules was interrupted")
+            has_failed = True
+        elif saved := self.snapshot and self.snapshot.changed_file():
+            complain(f"nothing is recorded, because {saved} changed during the check: run it again")
+            self.exits.append(Exit.UNFINISHED)
             has_failed = True
         elif warning := [*check_summary.added_harm_lines(self.reports, is_whole=True)]:
             complain(warning[0], warning[1:])

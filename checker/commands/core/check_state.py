@@ -18,11 +18,13 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.versions.edits import Edit
 from malachi_model.checker.versions.probes import Probe
+from malachi_model.checker.versions.snapshots import Snapshot
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.check_edit import EditCheck
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
+    from malachi_model.checker.versions.rule_edits import RuleEdit
 
 VERDICTS = {
     Exit.OK: "holds",
@@ -56,6 +58,10 @@ class CheckState:
     is_recording: bool = False
     records_rules: bool = False
     """Whether the current rules become the recorded ones before the check."""
+    snapshot: Snapshot | None = None
+    """With `--record`, the sources as they were when the check began."""
+    edit: "RuleEdit | None" = None
+    """The edit of the rules, if there is one, even if it concerns none of `protocols`."""
     skips_proof: bool = False
     """Whether the proof is left out after an edit."""
     is_cached: bool = True

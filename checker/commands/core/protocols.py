@@ -94,9 +94,13 @@ class Protocol(ABC):
     def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
         """Return the result of its random runs, which shrinks, shows and saves a failing one."""
 
-    def watcher(self, _edit: "RuleEdit", /) -> "Watcher | None":
-        """Return what plays its runs near an edit; None if the edit cannot concern it."""
-        return None
+    @abstractmethod
+    def is_concerned(self, edit: "RuleEdit", /) -> bool:
+        """Return whether an edit can change one of its runs."""
+
+    @abstractmethod
+    def watcher(self, edit: "RuleEdit", /) -> "Watcher":
+        """Return what plays its runs near an edit that concerns it."""
 
     def defects(self) -> "Sequence[Defect | TargetDefect]":
         """Return the bugs that are seeded in its rules on purpose."""
@@ -144,13 +148,14 @@ class _OfCalls(Protocol):
 
         return ClusterSampled(self.adjective, self.options, tally, is_complete, self.repairs)
 
-    def watcher(self, edit: "RuleEdit", /) -> "Watcher | None":
+    def is_concerned(self, edit: "RuleEdit", /) -> bool:
+        unused = TARGET.own_sources + (() if self.repairs else ("reference/repairs.py",))
+        return not all(each.path.startswith(unused) for each in edit.edits)
+
+    def watcher(self, edit: "RuleEdit", /) -> "Watcher":
         from malachi_model.checker.model.sampling.campaign import ClusterSampler
         from malachi_model.checker.model.sampling.cluster_watcher import ClusterWatcher
 
-        unused = TARGET.own_sources + (() if self.repairs else ("reference/repairs.py",))
-        if all(each.path.startswith(unused) for each in edit.edits):
-            return None
         return ClusterWatcher(ClusterSampler(frozenset(self.repairs)), edit)
 
 
@@ -192,12 +197,16 @@ class _Target(Protocol):
 
         return TargetSampled(self.adjective, self.options, tally, is_complete)
 
-    def watcher(self, edit: "RuleEdit", /) -> "Watcher | None":
+    def is_concerned(self, edit: "RuleEdit", /) -> bool:
+        from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
+
+        return TargetWatcher.is_concerned(edit)
+
+    def watcher(self, edit: "RuleEdit", /) -> "Watcher":
         from malachi_model.checker.commands.core.random_runs import TARGET_SAMPLER
         from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
 
-        is_concerned = TargetWatcher.is_concerned(edit)
-        return TargetWatcher(edit, TARGET_SAMPLER.roles) if is_concerned else None
+        return TargetWatcher(edit, TARGET_SAMPLER.roles)
 
     def defects(self) -> "Sequence[TargetDefect]":
         from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS

@@ -5,7 +5,7 @@ from typing import Any, Literal, NamedTuple
 from malachi_model.checker.commands.proofs import target
 from malachi_model.checker.commands.proofs.reaching import TOO_NARROW
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.target.guards import doubts, doubts_of_uniformity
+from malachi_model.checker.prove.target.guards import doubts, doubts_of_source, doubts_of_uniformity
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.support.errors import RuleError
@@ -62,7 +62,7 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
         open_points.append((f"not tried in {limit:g} CPU s", ", ".join(left[:MOST_NAMED]) + more))
     else:
         open_points += doubts(results, last.called_outside(names))
-    open_points += doubts_of_uniformity(last)
+    open_points += [*doubts_of_uniformity(last), *doubts_of_source(last)]
     touched = f"{counted(len(names), 'obligation')} that the edit touches"
     if not open_points:
         return ProofNews("proved", [f"Still proved: the {touched}."], held, left)

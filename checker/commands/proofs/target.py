@@ -14,7 +14,13 @@ from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import last_proof, worker
 from malachi_model.checker.prove.target.constants import untested_constants
-from malachi_model.checker.prove.target.guards import EVIDENCE, doubts, doubts_of_uniformity
+from malachi_model.checker.prove.target.guards import (
+    EVIDENCE,
+    doubts,
+    doubts_of_source,
+    doubts_of_uniformity,
+    unreached_edits,
+)
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.lemmas import CONCLUSION
 from malachi_model.checker.prove.target.narrowing import (
@@ -58,6 +64,8 @@ LEFT_OUT = {
 
 REST = "the theorem"
 """The name of the result that says that some obligations were not chosen."""
+UNREACHED = "an edited branch"
+"""The name of each result that says what the chosen obligations have left untried of an edit."""
 
 
 class _EndError(Exception):
@@ -114,6 +122,8 @@ def prove_target(
     part = f"{len(names)} of " if len(names) < len(every) else ""
     cost = "the full proof takes about four CPU minutes"
     complain(f"{part}{counted(len(every), 'obligation')} to prove; {cost}")
+    if is_edited and last_proof.RULES in last.edited:
+        complain("the recorded proof is about other rules than the recorded ones: all is repeated")
     is_theorem = is_edited or not part
     unsure = doubts_of_uniformity(last) if is_theorem and not is_uniform else []
     samples = last.samples(names) if is_theorem else []
@@ -135,13 +145,16 @@ def prove_target(
             open_points = [*doubts(results, last.called_outside(names) if part else ()), *unsure]
         else:
             left = counted(len(every) - len(names), "obligation")
-            open_points = [(REST, f"it needs the other {left} too")]
+            open_points = [(UNREACHED, why) for why in unreached_edits(results)]
+            open_points.append((REST, f"it needs the other {left} too"))
         compared = {number for each in results for number in each.get("constants", ())}
         has_new_limit = untested_constants(compared, last.called_outside(()) - last.edited)
-        if _is_undecided(results) or has_new_limit or (is_theorem and open_points):
+        if saved := doubts_of_source(last):
+            open_points = saved  # the other doubts may be about a text that was never run
+        elif _is_undecided(results) or has_new_limit or (is_theorem and open_points):
             results += try_runs()
         elif records:
-            last_proof.record(results)
+            last.record(results)
         results += [crashed_result(what, why) for what, why in open_points]
     return [{key: each[key] for key in each if key not in EVIDENCE} for each in results]
 

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from malachi_model.checker.prove.branches import branches_of
-from malachi_model.checker.prove.edited_branches import EXERCISED, untried_edits
+from malachi_model.checker.prove.branches import branches_of, untaken_edits
+from malachi_model.checker.prove.edited_branches import EXERCISED, complaint_about, untried_edits
 from malachi_model.checker.prove.target.constants import modules_in, untested_constants
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import UNTAKEN
@@ -26,6 +26,21 @@ def doubts_of_uniformity(last: LastProof) -> list[tuple[str, str]]:
         " others alike, say so: malachi-model prove --protocol target --record --assume-uniform"
     )
     return [*found, ("uniformity", advice)] if found else []
+
+
+def doubts_of_source(last: LastProof) -> list[tuple[str, str]]:
+    """Return why the results may be about no one version of the source, if that is so."""
+    saved = last.snapshot.changed_file()
+    why = f"{saved} changed during the proof, so nothing is proved or recorded: run it again"
+    return [] if saved is None else [("the source", why)]
+
+
+def unreached_edits(results: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Describe each edited branch that no path of these results has taken."""
+    taken = {name for result in results for name in result.get("taken", ())}
+    exercised = {name for result in results for name in result.get(EXERCISED, ())}
+    in_roles = untaken_edits(modules_in(target), {*taken, *UNTAKEN})
+    return [*map(complaint_about, in_roles), *untried_edits(exercised)]
 
 
 def doubts(

@@ -1,7 +1,17 @@
-"""What the last recorded proof was about, from which follows what an edit touches.
+"""The record of the last whole proof, from which follows what `prove --edited` has to repeat.
 
-An obligation that called no edited function would take the same paths again. Any other edit, as of
-a class or of the proof itself, touches all obligations.
+The record holds no code of its own to compare with. It has one hash of all the rules that were
+proved, and for each obligation the functions that it called. There are three cases:
+
+1. The hash is that of the present rules. Nothing has to be repeated.
+2. The hash is that of the recorded rules, so the edit is the same one that `check` tries. For
+   example, only `store.locate` is edited. An obligation that never called it would take the same
+   paths again, so only "a store gets Locate" is repeated. An edit of a class touches all of them.
+3. The hash is that of other rules, as after a merge of two edits that were each proved alone.
+   Nobody has proved this combination, so all obligations are repeated.
+
+They are all repeated too if the prover or the types in `spec` have changed. A seal over the whole
+record makes git report a conflict between two records, and makes a mix of them count as no record.
 """
 
 import ast
@@ -11,23 +21,44 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import ceil, sqrt
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from malachi_model.checker.prove.target.sampling import Sample
 from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.versions.definitions import definitions, hash_of_tree, parse_stripped
-from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
+from malachi_model.checker.versions.definitions import (
+    Definition,
+    changed_definitions,
+    hash_of_text,
+    hash_of_tree,
+    is_plain_name,
+    parse_stripped,
+    stripped_definitions,
+)
+from malachi_model.checker.versions.recorded_rules import TARGET, recorded_sources
 from malachi_model.checker.versions.rule_copies import PACKAGE, module_of
 from malachi_model.checker.versions.rule_edits import used_by_modules
+from malachi_model.checker.versions.snapshots import Snapshot
 
 PATH = Path(__file__).with_suffix(".json")
-_FILES = (
-    "checker/prove/target/*.py",
-    *(f"checker/model/network/{name}.py" for name in ("guarantees", "history")),
-    *(f"spec/{name}.py" for name in ("commands", "maps", "replies", "values", "vocabulary")),
-)
+RULES, TYPES, PROVER = "reference/", "spec/", "checker/"
+"""The three parts of the source, each of which has one hash in the record."""
+_FILES = {
+    TYPES: (
+        *(f"spec/{name}.py" for name in ("__init__", "commands", "maps", "premises", "replies")),
+        *("spec/values.py", "spec/vocabulary.py", "reference/**/__init__.py"),
+    ),
+    PROVER: (
+        "checker/prove/target/*.py",
+        *(f"checker/prove/{name}.py" for name in ("branches", "edited_branches", "integers")),
+        *(f"checker/prove/{name}.py" for name in ("paths", "solving", "stand_ins")),
+        *(f"checker/prove/durability/{name}.py" for name in ("formulas", "implication")),
+        *(f"checker/model/network/{name}.py" for name in ("guarantees", "history", "nodes")),
+        *(f"checker/versions/{name}.py" for name in ("branches", "probes")),
+        "checker/support/formulas.py",
+    ),
+}
 """What the proof depends on, beside the rules and the solver."""
 SAMPLED_PATHS = 3000
 """So many paths with wider bounds are drawn after an edit, in all."""
@@ -37,70 +68,115 @@ NEW_PATHS, FEW_PATHS = 500, 150
 """What a new obligation is taken to have, and any at least."""
 
 
-def current_code() -> dict[str, tuple[str, ast.AST]]:
-    """Return each definition that the roles use, and each file of `_FILES`, with its hash."""
-    sources = current_sources()
+def _used_definitions(sources: Mapping[str, bytes]) -> dict[str, Definition]:
+    """Return each definition that the roles may use, by a name such as `target.store.step`."""
     used = used_by_modules(sources, f"{PACKAGE}.target.")
-    found: dict[str, tuple[str, ast.AST]] = {}
+    found = {}
     for file, source in sources.items():
-        tree = parse_stripped(source.decode("utf-8-sig"), is_typed=True)
-        for name, definition in definitions(tree.body):
-            full, node = f"{module_of(file)}.{name}", definition.node
-            if file.startswith(TARGET) or full in used:
-                is_header = isinstance(node, ast.ClassDef | ast.Import | ast.ImportFrom)
-                its_hash = hash_of_tree(ast.Constant(definition.declared) if is_header else node)
-                found[full.removeprefix(f"{PACKAGE}.")] = its_hash, node
-    for path in sorted(path for pattern in _FILES for path in INSTALLED.glob(pattern)):
-        tree = parse_stripped(path.read_text("utf-8-sig"), is_typed=True)
-        found[path.relative_to(INSTALLED).as_posix()] = hash_of_tree(tree), tree
+        module = module_of(file)
+        is_imported = any(each.startswith(f"{module}.") for each in used)
+        # Annotations count, because they say which values the proof gives to a role.
+        own = stripped_definitions(source.decode("utf-8-sig"), is_typed=True)
+        for name, definition in own.items():
+            # A statement without a name, such as `LIMIT += 1`, runs when its module is imported.
+            is_used = f"{module}.{name}" in used if is_plain_name(name) else is_imported
+            if is_used or file.startswith(TARGET):
+                found[f"{module}.{name}".removeprefix(f"{PACKAGE}.")] = definition
     return found
 
 
-def _hashes_of_uses(code: Mapping[str, tuple[str, ast.AST]]) -> dict[str, str]:
-    """Return the hashes of the parts of each function that depend on the bounds."""
-    found = {
-        name: " ".join(hash_of_tree(part) for part, _, _ in bounded_parts(node))
-        for name, (_, node) in code.items()
-    }
-    return {name: hashes for name, hashes in found.items() if hashes}
+def _hash_of_rules(rules: Mapping[str, Definition]) -> str:
+    lines = (f"{name if is_plain_name(name) else ''} {each.form}" for name, each in rules.items())
+    return hash_of_text("\n".join(sorted(lines)))
 
 
-def record(results: Sequence[Mapping[str, Any]]) -> None:
-    """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
-    cheapest_first = sorted(results, key=lambda result: result["paths"])
-    code = current_code()
-    content = {
-        "calls": {result["step"]: " ".join(result["called"]) for result in cheapest_first},
-        "paths": {result["step"]: result["paths"] for result in cheapest_first},
-        "code": {name: its_hash for name, (its_hash, _) in code.items()},
-        "uniform": _hashes_of_uses(code),
-    }
+def _hash_of_files(patterns: Sequence[str]) -> str:
+    paths = sorted(path for pattern in patterns for path in INSTALLED.glob(pattern))
+    texts = (path.read_text("utf-8-sig") for path in paths if not path.name.startswith("."))
+    return hash_of_text(" ".join(hash_of_tree(parse_stripped(it, is_typed=True)) for it in texts))
+
+
+class _Record(NamedTuple):
+    """The content of the file, without its seal."""
+
+    source: dict[str, str]
+    """The hash of each part of the source that was proved."""
+    calls: dict[str, str]
+    """The functions that each obligation has called, the cheapest obligation first."""
+    paths: dict[str, int]
+    uniform: dict[str, str]
+    """The hashes of the accepted parts of each function that depends on the bounds."""
+
+    @property
+    def seal(self) -> str:
+        """A hash of all its fields."""
+        return hash_of_text(json.dumps(self))
+
+
+def _read_record() -> _Record:
+    """Return the record; an empty one if the file is missing, or is not as a proof wrote it."""
     try:
-        PATH.write_text(json.dumps(content, indent=0) + "\n", "utf-8")
-    except OSError as error:
-        raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
+        content = json.loads(PATH.read_bytes())
+        record = _Record(*(content[name] for name in _Record._fields))
+        if content["seal"] == record.seal:
+            return record
+    except (OSError, ValueError, LookupError, TypeError):
+        pass
+    return _Record({}, {}, {}, {})
 
 
 class LastProof:
-    """The recorded proof, compared with the code as it is. Without a record, all is touched."""
+    """The recorded proof, compared with the source as it was when this process began."""
 
     def __init__(self) -> None:
-        try:
-            content = json.loads(PATH.read_bytes())
-            self.calls = {name: set(text.split()) for name, text in content["calls"].items()}
-            """The functions that each obligation has called."""
-            self._paths = {name: max(1, int(count)) for name, count in content["paths"].items()}
-            hashes = dict(content["code"])
-            self._uniform = {name: text.split() for name, text in content["uniform"].items()}
-        except (OSError, ValueError, LookupError, TypeError, AttributeError):
-            self.calls, self._paths, hashes, self._uniform = {}, {}, {}, {}
-        self._code = code = current_code()
-        self.edited = {name for name in code if code[name][0] != hashes.get(name)}
-        self.edited |= hashes.keys() - code.keys()
-        self._touches_all = not all(
-            name in code and _shows_in_calls(name, code[name][1], is_new=name not in hashes)
-            for name in self.edited
+        self.snapshot = Snapshot(["reference/**/*.py", *_FILES[TYPES], *_FILES[PROVER]])
+        self._rules = _used_definitions(self.snapshot.rules)
+        self._source = {part: _hash_of_files(patterns) for part, patterns in _FILES.items()}
+        self._source[RULES] = _hash_of_rules(self._rules)
+        record = _read_record()
+        self.calls = {name: set(text.split()) for name, text in record.calls.items()}
+        """The functions that each obligation has called."""
+        self._paths = record.paths
+        self._uniform = {name: text.split() for name, text in record.uniform.items()}
+        self.edited = {it for it in self._source if self._source[it] != record.source.get(it)}
+        """The edited definitions, and each part of the source that has changed in unknown ways."""
+        self._touches_all = bool(self.edited - {RULES})
+        if RULES in self.edited:
+            self._find_edit_of_rules(record.source.get(RULES))
+
+    def _find_edit_of_rules(self, proved: str | None) -> None:
+        old, new = _used_definitions(recorded_sources()), self._rules
+        names = {name for name, _, _ in changed_definitions(old, new)} | (old.keys() ^ new.keys())
+        self.edited |= names
+        if _hash_of_rules(old) == proved:
+            self.edited.remove(RULES)
+            self._touches_all |= not all(
+                name in new and _shows_in_calls(name, new[name].node, is_new=name not in old)
+                for name in names
+            )
+        else:
+            # All is repeated. These names only say where to look for a counterexample first.
+            self._touches_all = True
+            self.edited |= {name for name, _ in self._unaccepted_uses()}
+
+    def record(self, results: Sequence[Mapping[str, Any]]) -> None:
+        """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
+        cheapest_first = sorted(results, key=lambda result: result["paths"])
+        uses = {
+            name: " ".join(hash_of_tree(part) for part, _, _ in bounded_parts(definition.node))
+            for name, definition in self._rules.items()
+        }
+        record = _Record(
+            source=self._source,
+            calls={result["step"]: " ".join(result["called"]) for result in cheapest_first},
+            paths={result["step"]: result["paths"] for result in cheapest_first},
+            uniform={name: hashes for name, hashes in uses.items() if hashes},
         )
+        content = {"seal": record.seal, **record._asdict()}
+        try:
+            PATH.write_text(json.dumps(content, indent=0) + "\n", "utf-8")
+        except OSError as error:
+            raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
 
     def running(self, obligations: Collection[str]) -> list[str]:
         """Return the obligations that are new or call an edited function, the cheapest first."""
@@ -115,7 +191,7 @@ class LastProof:
 
     def samples(self, obligations: Collection[str]) -> list[str]:
         """Name the samples with wider bounds for an edit of the rules, among some obligations."""
-        if not self.calls or all(name.startswith("checker/") for name in self.edited):
+        if not self.calls or self.edited <= {PROVER}:
             return []
         steps = [name for name in obligations if " gets " in name]
         paths = {
@@ -137,16 +213,18 @@ class LastProof:
 
     def new_bounded_uses(self) -> Iterator[str]:
         """Describe each edited function that depends on the bounds, or did before the edit."""
-        for name, (_, node) in self._code.items():
-            if name not in self.edited:
-                continue
+        return (f"{name} {what}" for name, what in self._unaccepted_uses())
+
+    def _unaccepted_uses(self) -> Iterator[tuple[str, str]]:
+        for name, definition in self._rules.items():
             accepted = self._uniform.get(name, ())
-            parts = {hash_of_tree(part): (line, why) for part, line, why in bounded_parts(node)}
+            uses = bounded_parts(definition.node)
+            parts = {hash_of_tree(part): (line, why) for part, line, why in uses}
             if new := [use for its_hash, use in parts.items() if its_hash not in accepted]:
                 line, reason = new[0]
-                yield f"{name} is new or edited, and has {reason} in line {line}"
+                yield name, f"is new or edited, and has {reason} in line {line}"
             elif not parts.keys() >= {*accepted}:
-                yield f"{name} has lost a loop, or a use of a collection or a narrowed input"
+                yield name, "has lost a loop, or a use of a collection or a narrowed input"
 
     def called_outside(self, touched: Collection[str]) -> set[str]:
         """Return the functions that the other obligations have called."""
@@ -156,8 +234,10 @@ class LastProof:
 def _shows_in_calls(name: str, node: ast.AST, *, is_new: bool) -> bool:
     """Whether an edited definition matters only to obligations that call an edited function."""
     word = name.rpartition(".")[2]
+    if not is_plain_name(name):
+        return False
     if not name.startswith("target.") or word.startswith("__") or hasattr(builtins, word):
         return False  # a cache hides some calls outside the roles, and Python makes others
     if isinstance(node, ast.FunctionDef):
         return all(ast.unparse(each) == "property" for each in node.decorator_list)
-    return is_new and word.isidentifier() and isinstance(node, ast.Assign | ast.ImportFrom)
+    return is_new and isinstance(node, ast.Assign | ast.ImportFrom)

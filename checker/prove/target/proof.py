@@ -229,7 +229,7 @@ def prove_obligation(
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
     with (
-        probing(modules_in(target)) as explorer.taken,
+        probing(modules_in(target), has_edits=sampler is None) as explorer.taken,
         probing_edits() as exercised,
         returns.tracking(),
         substituted(),

@@ -42,7 +42,11 @@ WEB = Path(__file__).parent / "web"
 STAND_INS = {
     "malachi_model/__init__.py": "",
     # A browser cannot start the process that plays the recorded rules.
-    "malachi_model/checker/versions/recorded_rules.py": "def are_rules_edited(): return False",
+    "malachi_model/checker/versions/recorded_rules.py": (
+        "def are_rules_edited(): return False\n"
+        "def differing_texts(): return {}\n"
+        "def recorded_text(path): return ''\n"
+    ),
     "resource.py": "",
     "click.py": "class ClickException(Exception): ...\n",
     "orjson.py": (

@@ -111,7 +111,7 @@ def test_a_refactoring_is_not_blamed_for_an_unlisted_harm_of_a_hole(refactoring,
 def test_an_edit_of_a_repair_concerns_the_repaired_protocol_alone():
     edit = edit_from("repairs.py", "never_back(view, request) != request", "False")
 
-    assert [each for each in PROTOCOLS if each.watcher(edit)] == [REPAIRED]
+    assert [each for each in PROTOCOLS if each.is_concerned(edit)] == [REPAIRED]
 
 
 @pytest.mark.parametrize("seed", range(4))

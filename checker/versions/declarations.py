@@ -1,0 +1,130 @@
+"""Finds the edits that runs cannot be trusted to show: those of constants, defaults and classes.
+
+For example, the default size of a segment grows from 64 MiB to 1 GiB. Every line that uses the size
+runs, and no result differs, because no run fills a segment of either size. So such an edit counts
+as a change without any run. A constant that is only written differently, as `1 << 26`, does not.
+"""
+
+import ast
+import re
+from types import GenericAlias, UnionType
+from typing import NamedTuple
+
+from malachi_model.checker.versions.definitions import Change, Definition, form_of, is_plain_name
+from malachi_model.checker.versions.rule_copies import RuleCopy
+
+_ADDRESS = re.compile(r" at 0x\w+")
+
+
+class Copies(NamedTuple):
+    """Both versions of the rules, for the questions about one of their modules."""
+
+    module: str
+    old: RuleCopy
+    new: RuleCopy
+
+    def values(self, old: str, new: str) -> tuple[object, object] | None:
+        """Return the values of an expression of each version; None if one cannot be evaluated."""
+        try:
+            return self.old.evaluate(self.module, old), self.new.evaluate(self.module, new)
+        except Exception:  # noqa: BLE001 - such as an old module that needs what `spec` has lost
+            return None
+
+
+def is_shared(name: str, definition: Definition) -> bool:
+    """Whether both copies use the imported version of a definition: a class, or a part of one.
+
+    The exception is a method that code calls by its name, of which each copy has its own.
+    """
+    if isinstance(definition.node, ast.FunctionDef):
+        return name.endswith("__")
+    return "." in name or isinstance(definition.node, ast.ClassDef)
+
+
+def is_silent_change(change: Change, copies: Copies, *, is_owner_in_both: bool) -> bool:
+    """Whether an edited definition may change behaviour although no result of a run differs."""
+    name, old, new = change
+    either = old or new
+    assert either is not None, "one version has it"
+    is_function = isinstance(either.node, ast.FunctionDef)
+    if not is_plain_name(name):
+        return True  # such as `LIMIT += 1`, which may change any value of its module
+    if is_function and is_shared(name, either):
+        return is_owner_in_both  # Python calls a special method, so it has no probes
+    if old is None or new is None:
+        return False  # only edited code can use a new name, and that code has probes
+    if is_shared(name, either):
+        # A new field at the end shows in the results of the steps that set it.
+        return not _only_gains_fields(old, new)
+    if isinstance(old.node, ast.FunctionDef) and isinstance(new.node, ast.FunctionDef):
+        return _has_other_default(old.node, new.node, copies)
+    return _has_other_value(name, copies, is_imported=old.is_import or new.is_import)
+
+
+def _has_other_value(name: str, copies: Copies, *, is_imported: bool) -> bool:
+    values = copies.values(name, name)
+    if values is None:
+        return True
+    if is_imported:
+        return _look_different(*values)  # a function that has only moved is no change
+    return not _are_equal(*values)
+
+
+def computed_change(name: str, copies: Copies) -> tuple[str, str] | None:
+    """Return both values of an unedited constant, if an edit has changed what it is computed as."""
+    values = copies.values(name, name)
+    if values is None or not _look_different(*values):
+        return None
+    return _description(values[0]), _description(values[1])
+
+
+def text_of(name: str, definition: Definition | None) -> str:
+    """Return what a report shows of one version of a definition."""
+    if definition is None:
+        return "nothing"
+    is_special = isinstance(definition.node, ast.FunctionDef) and is_shared(name, definition)
+    return ast.unparse(definition.node) if is_special else definition.declared
+
+
+def _only_gains_fields(old: Definition, new: Definition) -> bool:
+    is_class = isinstance(old.node, ast.ClassDef)
+    return is_class and new.declared.startswith(old.declared.removesuffix(")"))
+
+
+def _has_other_default(old: ast.FunctionDef, new: ast.FunctionDef, copies: Copies) -> bool:
+    before, after = _defaults(old.args), _defaults(new.args)
+    for parameter in before.keys() & after.keys():
+        if form_of(before[parameter]) != form_of(after[parameter]):
+            values = copies.values(ast.unparse(before[parameter]), ast.unparse(after[parameter]))
+            if values is None or not _are_equal(*values):
+                return True
+    return False
+
+
+def _defaults(arguments: ast.arguments) -> dict[str, ast.expr]:
+    positional = reversed([*arguments.posonlyargs, *arguments.args])
+    pairs = [
+        *zip(positional, reversed(arguments.defaults), strict=False),
+        *zip(arguments.kwonlyargs, arguments.kw_defaults, strict=True),
+    ]
+    return {parameter.arg: default for parameter, default in pairs if default is not None}
+
+
+def _are_equal(one: object, other: object) -> bool:
+    if _is_type_alias(one) and _is_type_alias(other):
+        return True  # like an annotation, it is no code
+    return type(one) is type(other) and one == other
+
+
+def _is_type_alias(value: object) -> bool:
+    is_of_typing = type(value).__module__ in {"typing", "collections.abc"}
+    return is_of_typing or isinstance(value, UnionType | GenericAlias)
+
+
+def _look_different(one: object, other: object) -> bool:
+    """Whether two values differ in more than that each copy has its own functions and objects."""
+    return not _are_equal(one, other) and _description(one) != _description(other)
+
+
+def _description(value: object) -> str:
+    return _ADDRESS.sub("", repr(value))

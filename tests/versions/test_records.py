@@ -1,0 +1,268 @@
+"""A record vouches only for the source that was tried, as a whole and as it was at the start."""
+
+import json
+import shutil
+import subprocess
+import time
+from zipfile import ZipFile
+
+import pytest
+
+from bench.checkouts import ROOT
+from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import target as command
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.prove.proof_run import crashed_result
+from malachi_model.checker.prove.target import last_proof
+from malachi_model.checker.prove.target.last_proof import LastProof
+from malachi_model.checker.prove.target.obligations import obligations
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions import recorded_rules, snapshots
+from malachi_model.checker.versions.snapshots import Snapshot
+
+pytestmark = pytest.mark.slow
+STORE, LOCATE = "reference/target/store.py", "a store gets Locate"
+CALLS = {name: set() for name in obligations()} | {LOCATE: {"target.store.locate"}}
+PROVE = ["prove", "--protocol", "target", "--runs", "0", "--assume-uniform"]
+QUORUM_OF_ONE = STORE, "[segment.majority - 1]", "[0]"
+
+
+class Sources:
+    """A copy of the sources that the records read. The loaded code stays that of the checkout."""
+
+    def __init__(self, root, monkeypatch):
+        self.root, self._monkeypatch = root, monkeypatch
+        ignored = shutil.ignore_patterns("*.pyc")
+        shutil.copytree(ROOT / "reference", root / "reference", ignore=ignored)
+        (root / "checker/prove/target").mkdir(parents=True)
+        for module in (recorded_rules, snapshots, last_proof):
+            monkeypatch.setattr(module, "INSTALLED", root)
+        monkeypatch.setattr(recorded_rules, "PATH", root / "rules.zip")
+        monkeypatch.setattr(last_proof, "PATH", root / "proof.json")
+        self.accept()
+        self.begin_run()
+
+    def save(self, name, old, new):
+        """Replace a text in a file."""
+        text = (self.root / name).read_text("utf-8")
+        assert old in text
+        (self.root / name).write_text(text.replace(old, new), "utf-8")
+
+    def add_line(self, function):
+        """Edit a function of the store, before the next run."""
+        text = (self.root / STORE).read_text("utf-8")
+        head = text[text.index(f"def {function}(") :].partition('"""\n')[0] + '"""\n'
+        self.save(STORE, head, f"{head}    pass\n")
+        self.begin_run()
+
+    def begin_run(self):
+        """Let it seem that the process has only just begun."""
+        self._monkeypatch.setattr(snapshots, "STARTED", time.time())
+
+    def accept(self):
+        """Record the rules, as `check --record` does."""
+        recorded_rules.record_rules(recorded_rules.current_sources())
+
+    def record_as_before(self, name, new, old):
+        """Make some text of the present rules an edit."""
+        with ZipFile(recorded_rules.PATH, "w") as archive:
+            for file, source in recorded_rules.current_sources().items():
+                is_edited = f"reference/{file}" == name
+                assert new.encode() in source or not is_edited
+                text = source.replace(new.encode(), old.encode()) if is_edited else source
+                archive.writestr(file, text)
+
+
+@pytest.fixture
+def sources(tmp_path, monkeypatch):
+    yield Sources(tmp_path, monkeypatch)
+    recorded_rules.are_rules_edited.cache_clear()
+
+
+def results_of(names):
+    law = {"law": "it holds", "clause": "", "verdict": "proved", "paths": 1, "seconds": 0}
+    laws = [{**law, "unknown": None, "refuted": None}]
+    held = ({**crashed_result(name), "unknown": None, "paths": 1, "laws": laws} for name in names)
+    return [{**it, "called": sorted(CALLS[it["step"]])} for it in held]
+
+
+def record_proof():
+    LastProof().record(results_of(CALLS))
+
+
+def touched():
+    return LastProof().touched(obligations())
+
+
+def test_after_an_edit_of_the_recorded_rules_the_proof_repeats_only_its_callers(sources):
+    record_proof()
+    sources.save(STORE, "def locate(", "# A comment is no edit.\ndef locate(")
+    assert touched() == []
+
+    sources.add_line("locate")
+    assert touched() == [LOCATE]
+
+    sources.accept()  # `check` has tried the edit, but the proof has not
+    assert {*touched()} == {*obligations()}
+
+    record_proof()
+    assert touched() == []
+
+
+@pytest.mark.parametrize(
+    ("name", "line"),
+    [
+        ("checker/prove/target/invariant.py", "LIMIT = 1"),
+        ("reference/target/__init__.py", "LIMIT = 1"),
+        ("reference/controlplane.py", "globals().clear()"),
+    ],
+)
+def test_an_edit_outside_the_functions_of_the_roles_repeats_the_whole_proof(sources, name, line):
+    record_proof()
+    with (sources.root / name).open("a") as file:
+        file.write(f"{line}\n")
+
+    assert {*touched()} == {*obligations()}
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
+def test_a_merge_of_two_proved_edits_is_not_proved(sources):
+    record_proof()
+    text, versions = (sources.root / STORE).read_text("utf-8"), [last_proof.PATH.read_text()]
+    for function in ("fence", "locate"):
+        (sources.root / STORE).write_text(text, "utf-8")
+        sources.add_line(function)
+        record_proof()
+        versions.append(last_proof.PATH.read_text())
+    sources.add_line("fence")
+    base, one, two = (sources.root / name for name in ("base", "one", "two"))
+    for file, version in zip((base, one, two), versions, strict=True):
+        file.write_text(version)
+
+    def merged(*options):
+        words = ["git", "merge-file", "--stdout", *options, one, base, two]
+        return subprocess.run(words, capture_output=True, text=True, check=False)
+
+    assert merged().returncode > 0
+    for resolution in (("--ours",), ("--union",)):
+        last_proof.PATH.write_text(merged(*resolution).stdout)
+        assert {*touched()} == {*obligations()}, resolution
+
+
+def test_a_record_that_no_proof_has_written_counts_as_none(sources):
+    record_proof()
+    sources.add_line("locate")
+    last_proof.PATH.write_text(last_proof.PATH.read_text().replace("target.store.locate", ""))
+
+    assert LastProof().calls == {}
+    assert {*touched()} == {*obligations()}
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_a_proof_during_which_a_rule_is_saved_records_nothing(
+    sources, is_saved, monkeypatch, capsys
+):
+    def prove(names, *_):
+        if is_saved:
+            sources.save(*QUORUM_OF_ONE)
+        return results_of(names)
+
+    monkeypatch.setattr(command, "prove_until_refuted", prove)
+    monkeypatch.setattr(command, "doubts", lambda *_: ())  # these need the paths of a real proof
+    monkeypatch.setattr(command, "untested_constants", lambda *_: [])
+
+    code = run([*PROVE, "--record"])
+
+    assert code == (Exit.UNDETERMINED if is_saved else Exit.OK)
+    assert last_proof.PATH.exists() is not is_saved
+    assert (f"{STORE} changed during the proof" in capsys.readouterr().out) is is_saved
+
+
+@pytest.mark.parametrize("change", ["undone", "added", "removed", "before the snapshot"])
+def test_a_snapshot_notices_each_change_since_the_process_began(sources, change):
+    file = sources.root / STORE
+    time.sleep(0.02)  # the clock of the file system ticks that slowly
+    if change == "before the snapshot":
+        sources.save(*QUORUM_OF_ONE)
+    snapshot = Snapshot(["reference/**/*.py"])
+    if change == "undone":
+        file.write_bytes(file.read_bytes())
+    elif change == "added":
+        file.with_name("more.py").touch()
+    elif change == "removed":
+        file.unlink()
+
+    assert snapshot.changed_file() == ("reference/target/more.py" if change == "added" else STORE)
+
+
+@pytest.fixture
+def check(monkeypatch, capsys):
+    """Return a function that runs a check of one scope and four runs for each protocol."""
+    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
+    monkeypatch.setattr(check_run.CheckRun, "records", lambda _: [])
+    monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
+    for runs in (protocols.RUNS, protocols.TARGET_RUNS):
+        monkeypatch.setitem(runs, Level.QUICK, 4)
+
+    def small_check(scope, *options):
+        monkeypatch.setattr(check_run, "SCOPES", [scope_named(scope)])
+        words = ["check", "--no-cache", "--no-proof", "--workers", "1", "--format", "json"]
+        code = run([*words, *options])
+        out, err = capsys.readouterr()
+        return code, json.loads(out).get("edit"), err
+
+    return small_check
+
+
+def test_a_check_during_which_a_rule_is_saved_records_nothing(sources, check, monkeypatch):
+    sources.record_as_before("reference/target/closing.py", "Fence(segment))", "Fence(*[segment]))")
+    record, conclude = recorded_rules.PATH.read_bytes(), check_run.CheckRun.conclude_edit
+
+    def save_and_conclude(self):
+        sources.save(*QUORUM_OF_ONE)
+        conclude(self)
+
+    monkeypatch.setattr(check_run.CheckRun, "conclude_edit", save_and_conclude)
+
+    code, edit, said = check("target-blank", "--protocol", "target", "--record")
+
+    assert (code, edit["outcome"], edit["is_recorded"]) == (Exit.UNFINISHED, "same", False)
+    assert f"{STORE} changed during the check" in said
+    assert recorded_rules.PATH.read_bytes() == record
+
+
+SEGMENT_SIZE = "reference/frontend.py", "ByteSize(64 * 1024 * 1024)", "ByteSize(1024 * 1024 * 1024)"
+A_REPAIR = "reference/repairs.py", "with_topic(held, newest, topic)", "held"
+
+
+@pytest.mark.parametrize(
+    ("edit", "options", "untried"),
+    [
+        (A_REPAIR, ["--protocol", "documented"], "repaired"),
+        (SEGMENT_SIZE, ["--protocol", "documented"], "repaired"),
+        (SEGMENT_SIZE, ["--protocol", "repaired"], "documented"),
+        (SEGMENT_SIZE, [], None),
+    ],
+    ids=["a repair", "a shared rule", "the same with repairs", "all protocols"],
+)
+def test_an_edit_is_recorded_only_if_each_protocol_that_it_concerns_has_tried_it(
+    sources, check, edit, options, untried
+):
+    sources.record_as_before(*edit)
+    scope = "client-retry" if "repaired" in options else "overlap-raft"
+
+    _, _, said = check(scope, *options, "--record")
+
+    assert bool(recorded_rules.edited_files()) is bool(untried)
+    assert (f"the {untried} protocol did not try the edit" in said) is bool(untried)
+
+
+def test_a_constant_with_another_value_is_a_change_although_no_run_shows_it(sources, check):
+    sources.record_as_before(*SEGMENT_SIZE)
+
+    code, edit, _ = check("overlap-raft", "--protocol", "documented")
+
+    assert (code, edit["outcome"]) == (Exit.BROKEN, "changed")
+    assert [(it["after"], it["before"]) for it in edit["declarations"]] == [SEGMENT_SIZE[1:]]
