@@ -162,7 +162,9 @@ def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
     yield title
     width = max(len(what) for what, _ in said)
     for what, text in said:
-        first, *more = wrap_text(text, WIDTH - width)
+        # A rule's explanation has paragraphs and list items, each of which begins a new line.
+        paragraphs = [line for line in text.splitlines() if line.strip()] or [""]
+        first, *more = [line for each in paragraphs for line in wrap_text(each, WIDTH - width)]
         yield f"  {what:<{width}}  {first}"
         yield from (f"  {'':<{width}}  {line}" for line in more)
 
