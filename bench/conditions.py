@@ -6,8 +6,6 @@ more items. With each call of a function go its circumstances, such as an owed r
 """
 
 import ast
-import operator
-import sys
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -17,7 +15,8 @@ from typing import Any, TypeVar, cast
 from bench.circumstances import circumstances, distance, size_class
 from malachi_model import reference
 from malachi_model.checker.tools.mutants.operators import Module
-from malachi_model.checker.tools.mutants.patches import REFERENCE, install_mutant
+from malachi_model.checker.tools.mutants.patches import install_mutant
+from malachi_model.checker.versions.probes import insert_observers, observed_by
 
 Value = TypeVar("Value")
 OF_FRONTEND = (
@@ -29,14 +28,10 @@ OF_VIEW = ("controlplane", "keyspace", "vnodes")
 """The modules by which a frontend changes its view. The simulated control plane runs them too."""
 UNWATCHED = {"ranges_of", "segments_of", "active_segment", "metadata_of", "route", "topic_of"}
 """The lookups in a view. Nearly every call makes many of them."""
-RELATIONS: Mapping[str, Callable[[Any, Any], bool]] = {
-    "Lt": operator.lt,
-    "LtE": operator.le,
-    "Gt": operator.gt,
-    "GtE": operator.ge,
-    "Eq": operator.eq,
-    "NotEq": operator.ne,
-}
+RELATIONS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE, ast.Eq, ast.NotEq)
+"""The comparisons whose two sides have a distance."""
+Observed = dict[ast.expr, list[tuple[str, str]]]
+"""For some expressions, the methods of `Visit` that get their values, each with a place."""
 
 
 def module_named(name: str) -> Module:
@@ -51,6 +46,7 @@ class Visit:
     function: str
     circumstances: tuple[frozenset[Hashable], ...]
     outcomes: dict[str, set[Hashable]] = field(default_factory=dict)
+    left_sides: dict[str, object] = field(default_factory=dict)
 
     def _note(self, place: str, outcome: Hashable) -> None:
         self.outcomes.setdefault(place, set()).add(outcome)
@@ -67,10 +63,15 @@ class Visit:
         self._note(place, type(last).__name__)
         return value
 
-    def compare(self, place: str, relation: str, left: object, right: object) -> bool:
-        """Note how far two values are apart, and compare them."""
-        self._note(place, distance(left, right))
-        return RELATIONS[relation](left, right)
+    def left(self, place: str, value: Value) -> Value:
+        """Keep the left side of a comparison until the right one is known, and return it."""
+        self.left_sides[place] = value
+        return value
+
+    def right(self, place: str, value: Value) -> Value:
+        """Note how far the two sides of a comparison are apart, and return the right one."""
+        self._note(place, distance(self.left_sides[place], value))
+        return value
 
     def count(self, place: str, items: Iterable[Value]) -> list[Value]:
         """Note how many items a loop has, and return them."""
@@ -78,120 +79,141 @@ class Visit:
         self._note(place, size_class(len(found)))
         return found
 
-    def mixture(self, place: str, items: Iterable[Value]) -> list[Value]:
-        """Note which truth values `any` or `all` meets, in their order, and return the items."""
-        found = list(items)
-        self._note(place, (min(len(found), 2), *dict.fromkeys(map(bool, found))))
-        return found
+    def mixture(self, place: str, function: Callable[..., bool]) -> Callable[..., bool]:
+        """Return `any` or `all`, made to note which truth values it meets, in their order."""
 
-    def order(self, place: str, items: Iterable[Value]) -> list[Value]:
-        """Note how the first and last item of `min` or `max` compare, and return the items."""
-        found = list(items)
-        self._note(place, distance(found[0], found[-1]) if found[1:] else f"{len(found)} items")
-        return found
+        def noting(items: Iterable[object]) -> bool:
+            found = list(items)
+            self._note(place, (min(len(found), 2), *dict.fromkeys(map(bool, found))))
+            return function(found)
+
+        return noting
+
+    def order(self, place: str, function: Callable[..., object]) -> Callable[..., object]:
+        """Return `min` or `max`, made to note how its first and its last item compare."""
+
+        def noting(*given: Any, **options: object) -> object:  # noqa: ANN401 - as for `min`
+            found = list(given if given[1:] else given[0])
+            self._note(place, distance(found[0], found[-1]) if found[1:] else f"{len(found)} items")
+            return function(found, **options)
+
+        return noting
 
 
-class Instrumenter(ast.NodeTransformer):
-    """Rewrites the body of a function so that it reports its outcomes to a `Visit`."""
+class Chooser(ast.NodeVisitor):
+    """Chooses the expressions of a function whose values a `Visit` gets."""
 
     def __init__(self, function: str) -> None:
         self._function = function
+        self.observed: Observed = {}
 
-    def _noted(self, method: str, node: ast.expr, *given: ast.expr) -> ast.Call:
-        """Return a call of a method of `Visit`. The place is named by the source of `node`."""
-        place = ast.Constant(f"{self._function}: {ast.unparse(node)}")
-        method_of_visit = ast.Attribute(ast.Name("_visit", ast.Load()), method, ast.Load())
-        return ast.Call(method_of_visit, [place, *given], [])
+    def _choose(self, method: str, node: ast.expr, named_by: ast.expr | None = None) -> None:
+        """Pass an expression to a method of `Visit`. The place is named by its source."""
+        place = f"{self._function}: {ast.unparse(named_by or node)}"
+        self.observed.setdefault(node, []).append((method, place))
 
-    def _wrapped(self, method: str, node: ast.expr) -> ast.expr:
-        """Return an expression that passes its value through a method of `Visit`."""
-        call = self._noted(method, node)
-        call.args.append(self.visit(node))
-        return call
+    def _observe(self, method: str, node: ast.expr) -> None:
+        self.visit(node)
+        self._choose(method, node)
 
-    def _condition(self, node: ast.expr) -> ast.expr:
-        """Return a condition that notes its truth, unless its parts note theirs."""
+    def _condition(self, node: ast.expr) -> None:
+        """Note the truth of a condition, unless its parts note theirs."""
         if isinstance(node, ast.Compare | ast.BoolOp):
-            found: ast.expr = self.visit(node)
-            return found
-        return self._wrapped("truth", node)
+            self.visit(node)
+        else:
+            self._observe("truth", node)
 
-    def visit_Compare(self, node: ast.Compare) -> ast.expr:
+    def visit_Compare(self, node: ast.Compare) -> None:
         """Note each comparison of a chain."""
-        parts: list[ast.expr] = []
+        if not all(isinstance(relation, RELATIONS) for relation in node.ops):
+            self._choose("truth", node)
+            return
         operands = [node.left, *node.comparators]
         for left, relation, right in zip(operands, node.ops, operands[1:], strict=False):
-            one, name = ast.Compare(left, [relation], [right]), type(relation).__name__
-            if name in RELATIONS:
-                parts.append(self._noted("compare", one, ast.Constant(name), left, right))
-            else:
-                parts.append(self._noted("truth", one, one))
-        return ast.BoolOp(ast.And(), parts) if parts[1:] else parts[0]
+            link = ast.Compare(left, [relation], [right])
+            self._choose("left", left, link)
+            self._choose("right", right, link)
 
-    def visit_BoolOp(self, node: ast.BoolOp) -> ast.expr:
+    def visit_BoolOp(self, node: ast.BoolOp) -> None:
         """Note each operand of `and` and `or`, but no constant, as in `length or 0`."""
-        operands = (
-            it if isinstance(it, ast.Constant) else self._condition(it) for it in node.values
-        )
-        return ast.BoolOp(node.op, [*operands])
+        for operand in node.values:
+            if not isinstance(operand, ast.Constant):
+                self._condition(operand)
 
-    def visit_IfExp(self, node: ast.IfExp) -> ast.expr:
+    def visit_IfExp(self, node: ast.IfExp) -> None:
         """Note the condition."""
-        return ast.IfExp(self._condition(node.test), self.visit(node.body), self.visit(node.orelse))
+        self._condition(node.test)
+        self._visit_all([node.body, node.orelse])
 
-    def visit_If(self, node: ast.If) -> ast.stmt:
+    def visit_If(self, node: ast.If) -> None:
         """Note the condition."""
-        return ast.If(self._condition(node.test), *map(self._block, (node.body, node.orelse)))
+        self._condition(node.test)
+        self._visit_all([*node.body, *node.orelse])
 
-    def visit_For(self, node: ast.For) -> ast.stmt:
+    def visit_For(self, node: ast.For) -> None:
         """Note the number of items."""
-        return ast.For(node.target, self._wrapped("count", node.iter), self._block(node.body), [])
+        self._observe("count", node.iter)
+        self._visit_all([*node.body, *node.orelse])
 
-    def visit_comprehension(self, node: ast.comprehension) -> ast.comprehension:
+    def visit_comprehension(self, node: ast.comprehension) -> None:
         """Note the number of items, and each filter."""
-        filters = [*map(self._condition, node.ifs)]
-        return ast.comprehension(node.target, self._wrapped("count", node.iter), filters, 0)
+        self._observe("count", node.iter)
+        for each in node.ifs:
+            self._condition(each)
 
-    def visit_Match(self, node: ast.Match) -> ast.stmt:
+    def visit_Match(self, node: ast.Match) -> None:
         """Note the type of the subject."""
-        cases = [ast.match_case(it.pattern, it.guard, self._block(it.body)) for it in node.cases]
-        return ast.Match(self._wrapped("kind", node.subject), cases)
+        self._observe("kind", node.subject)
+        self._visit_all(statement for case in node.cases for statement in case.body)
 
-    def visit_Return(self, node: ast.Return) -> ast.stmt:
+    def visit_Return(self, node: ast.Return) -> None:
         """Note the type of the result."""
-        return ast.Return(node.value and self._wrapped("kind", node.value))
+        if node.value is not None:
+            self._observe("kind", node.value)
 
-    def visit_Call(self, node: ast.Call) -> ast.AST:
+    def visit_Call(self, node: ast.Call) -> None:
         """Note the items of `any`, `all`, `min` and `max`."""
         name = node.func.id if isinstance(node.func, ast.Name) else ""
         if name not in {"any", "all", "min", "max"}:
-            return self.generic_visit(node)
+            self.generic_visit(node)
+            return
         items = ast.List(node.args, ast.Load()) if node.args[1:] else node.args[0]
-        method = "mixture" if name in {"any", "all"} else "order"
-        return ast.Call(node.func, [self._wrapped(method, items)], node.keywords)
+        self._choose("mixture" if name in {"any", "all"} else "order", node.func, items)
+        self.visit(items)
 
-    def _block(self, statements: list[ast.stmt]) -> list[ast.stmt]:
-        return [*map(self.visit, statements)]
+    def _visit_all(self, nodes: Iterable[ast.AST]) -> None:
+        for node in nodes:
+            self.visit(node)
+
+
+def observed_in(module: Module) -> Iterator[tuple[str, ast.FunctionDef, Observed]]:
+    """Yield the full name of each watched function, its definition, and what is observed in it."""
+    for own, function in module.functions:
+        if not (module.name in OF_VIEW and own in UNWATCHED):
+            chooser = Chooser(f"{module.name}.{own}")
+            for statement in function.body:
+                chooser.visit(statement)
+            yield f"{module.name}.{own}", function, chooser.observed
 
 
 def instrumented(name: str) -> ast.Module:
     """Return a module's syntax tree, in which each function begins a `Visit` and reports to it."""
     module = module_named(name)
-    for own, function in module.functions:
-        if name in OF_VIEW and own in UNWATCHED:
-            continue
-        begin = ast.parse(f"_visit = _begin_visit('{name}.{own}', locals())").body
-        function.body = [*begin, *map(Instrumenter(f"{name}.{own}").visit, function.body)]
-    return ast.parse(ast.unparse(ast.fix_missing_locations(module.tree)))
+    for full_name, function, observed in observed_in(module):
+        insert_observers(function, full_name, observed)
+    return module.tree
 
 
 def places_in(names: Iterable[str]) -> list[str]:
     """Return the places of the conditions and loops in modules of the reference."""
-    calls = (
-        it for name in names for it in ast.walk(instrumented(name)) if isinstance(it, ast.Call)
-    )
-    noting = {f"_visit.{method}" for method in ("truth", "compare", "count", "mixture", "order")}
-    return [ast.literal_eval(each.args[0]) for each in calls if ast.unparse(each.func) in noting]
+    return [
+        place
+        for name in names
+        for _, _, observed in observed_in(module_named(name))
+        for calls in observed.values()
+        for method, place in calls
+        if method not in {"kind", "left"}
+    ]
 
 
 @contextmanager
@@ -206,8 +228,8 @@ def watching(names: Iterable[str], *, has_circumstances: bool = True) -> Iterato
     modules = [module_named(name) for name in names]
     try:
         for module in modules:
-            install_mutant(module.name, compile(instrumented(module.name), module.path, "exec"))
-            vars(sys.modules[f"{REFERENCE}.{module.name}"])["_begin_visit"] = begin_visit
+            code = compile(instrumented(module.name), module.path, "exec")
+            install_mutant(module.name, observed_by(begin_visit, code))
         yield visits
     finally:
         for module in modules:

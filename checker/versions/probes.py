@@ -9,6 +9,9 @@ A *probe* is an inserted call that adds a label to a set. A tool chooses some of
 
 That costs far less than a tracer, which doubles the time of a search. `insert_probes` changes the
 syntax tree, and `reporting_to` then connects the compiled code with a set.
+
+A tool that needs more than a branch, such as by how much a comparison was false, passes values
+through an observer of its own: see `insert_observers`.
 """
 
 import ast
@@ -26,6 +29,7 @@ Labels = Mapping[int, Label]
 """The label of each branch that gets a probe, by the number of the branch."""
 Value = TypeVar("Value")
 _NOTEBOOK = "replaced by a _Notebook"
+_OBSERVER = "_observer"
 
 
 class Probe(NamedTuple):
@@ -125,6 +129,39 @@ def _probed_expression(node: ast.expr, labels: Mapping[Kind, Label]) -> ast.expr
     return probed
 
 
+def insert_observers(
+    function: ast.FunctionDef, name: str, observed: Mapping[ast.expr, Sequence[tuple[str, str]]]
+) -> None:
+    """Pass the values of some expressions through an observer. The code then needs `observed_by`.
+
+    Each call of the function gets an observer of its own. For each pair `(method, label)` of an
+    expression, the expression becomes `observer.method(label, expression)`.
+    """
+    _Observing(observed).visit(function)
+    arguments = ast.Call(ast.Name("locals", ast.Load()), [], [])
+    begin = _call("__call__", function, name, arguments)
+    function.body.insert(0, ast.Assign([ast.Name(_OBSERVER, ast.Store())], begin))
+    ast.fix_missing_locations(function)
+
+
+class _Observing(ast.NodeTransformer):
+    """Wraps each observed expression, after the expressions inside it."""
+
+    def __init__(self, observed: Mapping[ast.expr, Sequence[tuple[str, str]]]) -> None:
+        self._observed = observed
+
+    def visit(self, node: ast.AST) -> ast.AST:
+        """Return what takes the place of a node."""
+        self.generic_visit(node)
+        if not isinstance(node, ast.expr):
+            return node
+        wrapped = node
+        for method, label in self._observed.get(node, ()):
+            function = ast.Attribute(ast.Name(_OBSERVER, ast.Load()), method, ast.Load())
+            wrapped = ast.Call(function, [ast.Constant(label), wrapped], [])
+        return ast.copy_location(wrapped, node)
+
+
 def _statement(place: ast.AST, label: Label) -> ast.stmt:
     return ast.copy_location(ast.Expr(_call("add", place, label)), place)
 
@@ -163,12 +200,20 @@ class _Notebook:
 
 
 def reporting_to(taken: set[Any], code: CodeType) -> CodeType:
-    """Return a copy of some code whose probes add their labels to `taken`.
+    """Return a copy of some code whose probes add their labels to `taken`."""
+    return _with_notebook(_Notebook(taken), code)
 
-    The notebook becomes a constant of the code. A global name would change the hash of the module,
-    and with it the keys of cached verdicts.
+
+def observed_by(begin: Callable[[str, Mapping[str, object]], object], code: CodeType) -> CodeType:
+    """Return a copy of some code in which `begin(name, arguments)` gives each call its observer."""
+    return _with_notebook(begin, code)
+
+
+def _with_notebook(notebook: object, code: CodeType) -> CodeType:
+    """Make the notebook a constant of the code.
+
+    A global name would change the hash of the module, and with it the keys of cached verdicts.
     """
-    notebook = _Notebook(taken)
 
     def filled(constant: object) -> object:
         if isinstance(constant, CodeType):

@@ -104,7 +104,9 @@ def test_only_one_module_inserts_probes() -> None:
     """A node that is added to a parsed function cannot be compiled until it has a location."""
     adds_code = re.compile(r"NodeTransformer|fix_missing_locations|copy_location")
 
-    rewriters = {name_of(it) for it in modules() if adds_code.search(it.read_text("utf-8"))}
+    sources = [*modules(), *(ROOT / "bench").rglob("*.py")]
+
+    rewriters = {name_of(it) for it in sources if adds_code.search(it.read_text("utf-8"))}
 
     assert rewriters == REWRITERS.keys(), "choose branches, and give them to `insert_probes`"
 
