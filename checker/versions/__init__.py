@@ -1,1 +1,16 @@
-"""Versions of the rules: how they are recorded, compared, loaded and probed."""
+"""Versions of the rules: how they are recorded, compared, loaded and probed.
+
+`check`, `prove` and `compare` all ask the same questions after an edit: what differs from the rules
+that were last accepted, and has that code run? Each question has one answer, in one module.
+
+- The baseline: `recorded_rules` keeps the accepted rules. `snapshots` makes sure that a record is
+  of the source that a run has tried.
+- The diff: `definitions` finds the functions and constants that differ, and `branches` the parts of
+  a function. `declarations` picks the edits that no run would show.
+- The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
+  a released revision.
+- The prober: `probes` makes the branches that a tool has chosen report when they are taken.
+
+`rule_edits` puts these together for the check of an edit, and is the best place to begin. `edits`
+names the edited definitions in the report of a failure.
+"""

@@ -15,6 +15,7 @@ source does not touch.
 import sys
 import zlib
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
@@ -25,6 +26,8 @@ from malachi_model.checker.versions.definitions import form_of, parse_stripped
 
 PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
 TARGET = "target/"
+_REPLACED = "replaced/"
+"""The archive's folder with the old text of each module that the last accepted edit changed."""
 
 
 def current_sources() -> dict[str, bytes]:
@@ -36,6 +39,19 @@ def current_sources() -> dict[str, bytes]:
 
 def recorded_sources() -> Mapping[str, bytes]:
     """Return the recorded modules, by file name. Raises CommandError if they cannot be read."""
+    return {name: text for name, text in _read_archive().items() if not name.startswith(_REPLACED)}
+
+
+def sources_before_last_edit() -> Mapping[str, bytes]:
+    """Return the recorded modules as they were before the last edit was accepted.
+
+    The proof usually comes after `check --record`, and has to know which edit that accepted.
+    """
+    return {name.removeprefix(_REPLACED): text for name, text in _read_archive().items()}
+
+
+def _read_archive() -> dict[str, bytes]:
+    """Return the files of the archive, those of `_REPLACED` last."""
     try:
         with ZipFile(PATH) as archive:
             return {name: archive.read(name) for name in archive.namelist()}
@@ -79,24 +95,38 @@ def _decoded(source: bytes) -> str:
     return source.decode("utf-8-sig", "replace")
 
 
-def _form(text: str) -> str:
-    return form_of(parse_stripped(text, is_typed=False))
+def _form(text: str, *, is_typed: bool = False) -> str:
+    return form_of(parse_stripped(text, is_typed=is_typed))
 
 
 def record_rules(sources: Mapping[str, bytes]) -> None:
     """Make some rules the recorded ones. Raises CommandError if that fails."""
-    try:
+    replaced: dict[str, bytes] = {}
+    with suppress(CommandError):  # a damaged record is overwritten
         if recorded_sources() == sources:
             return
-    except CommandError:
-        pass  # a damaged record is replaced
+        replaced = _replaced_by(sources)
     try:
         with ZipFile(PATH, "w") as archive:
-            for name, source in sources.items():
+            for name, source in {**sources, **replaced}.items():
                 archive.writestr(ZipInfo(name), source, ZIP_DEFLATED)  # a `ZipInfo` has no date
     except OSError as error:
         raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
     are_rules_edited.cache_clear()
+
+
+def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return the content of the folder `_REPLACED` once these rules are recorded."""
+    recorded, replaced = recorded_sources(), {}
+    for name in sorted({*recorded, *sources}):
+        old, new = recorded.get(name, b""), sources.get(name, b"")
+        # Annotations count here, because the proof reads them.
+        if old != new and _form(_decoded(old), is_typed=True) != _form(
+            _decoded(new), is_typed=True
+        ):
+            replaced[_REPLACED + name] = old
+    # If only comments have changed, the last accepted edit is still the same one.
+    return replaced or {it: old for it, old in _read_archive().items() if it.startswith(_REPLACED)}
 
 
 def import_recorded_rules() -> None:

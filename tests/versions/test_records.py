@@ -105,6 +105,12 @@ def test_after_an_edit_of_the_recorded_rules_the_proof_repeats_only_its_callers(
     assert touched() == [LOCATE]
 
     sources.accept()  # `check` has tried the edit, but the proof has not
+    sources.save(STORE, "# A comment is no edit.", "# Nor is another one.")
+    sources.accept()
+    assert touched() == [LOCATE]
+
+    sources.add_line("fence")
+    sources.accept()  # the record no longer has the rules that were proved
     assert {*touched()} == {*obligations()}
 
     record_proof()

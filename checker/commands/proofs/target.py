@@ -123,7 +123,7 @@ def prove_target(
     cost = "the full proof takes about four CPU minutes"
     complain(f"{part}{counted(len(every), 'obligation')} to prove; {cost}")
     if is_edited and last_proof.RULES in last.edited:
-        complain("the recorded proof is about other rules than the recorded ones: all is repeated")
+        complain("the rules before this edit have no recorded proof, so no obligation is skipped")
     is_theorem = is_edited or not part
     unsure = doubts_of_uniformity(last) if is_theorem and not is_uniform else []
     samples = last.samples(names) if is_theorem else []

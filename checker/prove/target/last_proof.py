@@ -4,9 +4,10 @@ The record holds no code of its own to compare with. It has one hash of all the 
 proved, and for each obligation the functions that it called. There are three cases:
 
 1. The hash is that of the present rules. Nothing has to be repeated.
-2. The hash is that of the recorded rules, so the edit is the same one that `check` tries. For
-   example, only `store.locate` is edited. An obligation that never called it would take the same
-   paths again, so only "a store gets Locate" is repeated. An edit of a class touches all of them.
+2. The hash is that of the recorded rules, before or after the last edit that `check --record`
+   accepted. Then the edit is known. For example, only `store.locate` is edited. An obligation that
+   never called it would take the same paths again, so only "a store gets Locate" is repeated. An
+   edit of a class touches all obligations.
 3. The hash is that of other rules, as after a merge of two edits that were each proved alone.
    Nobody has proved this combination, so all obligations are repeated.
 
@@ -36,7 +37,11 @@ from malachi_model.checker.versions.definitions import (
     parse_stripped,
     stripped_definitions,
 )
-from malachi_model.checker.versions.recorded_rules import TARGET, recorded_sources
+from malachi_model.checker.versions.recorded_rules import (
+    TARGET,
+    recorded_sources,
+    sources_before_last_edit,
+)
 from malachi_model.checker.versions.rule_copies import PACKAGE, module_of
 from malachi_model.checker.versions.rule_edits import used_by_modules
 from malachi_model.checker.versions.snapshots import Snapshot
@@ -145,19 +150,22 @@ class LastProof:
             self._find_edit_of_rules(record.source.get(RULES))
 
     def _find_edit_of_rules(self, proved: str | None) -> None:
-        old, new = _used_definitions(recorded_sources()), self._rules
-        names = {name for name, _, _ in changed_definitions(old, new)} | (old.keys() ^ new.keys())
-        self.edited |= names
-        if _hash_of_rules(old) == proved:
-            self.edited.remove(RULES)
-            self._touches_all |= not all(
-                name in new and _shows_in_calls(name, new[name].node, is_new=name not in old)
-                for name in names
-            )
-        else:
-            # All is repeated. These names only say where to look for a counterexample first.
-            self._touches_all = True
-            self.edited |= {name for name, _ in self._unaccepted_uses()}
+        new, suspects = self._rules, set[str]()
+        for read_sources in (recorded_sources, sources_before_last_edit):
+            old = _used_definitions(read_sources())
+            names = {change.name for change in changed_definitions(old, new)}
+            names |= old.keys() ^ new.keys()  # the hash covers new and removed imports too
+            if _hash_of_rules(old) == proved:
+                self.edited = (self.edited - {RULES}) | names
+                self._touches_all |= not all(
+                    name in new and _shows_in_calls(name, new[name].node, is_new=name not in old)
+                    for name in names
+                )
+                return
+            suspects = suspects or names
+        # All is repeated. These names only say where to look for a counterexample first.
+        self._touches_all = True
+        self.edited |= suspects | {name for name, _ in self._unaccepted_uses()}
 
     def record(self, results: Sequence[Mapping[str, Any]]) -> None:
         """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
