@@ -60,7 +60,7 @@ runs:
         # Python compiles the few modules that are imported; pip would compile thousands.
         "$RUNNER_TEMP/malachi-model/bin/pip" install --quiet --disable-pip-version-check --no-compile \
           --cache-dir ~/.cache/pip --constraint "$GITHUB_ACTION_PATH/requirements.lock" "$GITHUB_ACTION_PATH"
-    # A report names the functions that were edited since the base, which a shallow clone lacks.
+    # A report names the invariants that were edited since the base, which a shallow clone lacks.
     - name: Fetch the base
       shell: bash
       run: |
