@@ -27,7 +27,7 @@ from malachi_model.checker.model.network.codecs import (
     alternatives,
     target_schema,
 )
-from malachi_model.checker.model.network.nodes import Layout, roles_in
+from malachi_model.checker.model.network.nodes import Layout, crashed, first_nodes, roles_in
 from malachi_model.checker.model.network.revisions import (
     LATEST,
     REVISIONS,
@@ -35,6 +35,7 @@ from malachi_model.checker.model.network.revisions import (
     has_field,
 )
 from malachi_model.checker.model.network.transport import Network
+from malachi_model.checker.search.fingerprints import Fingerprints
 from malachi_model.checker.support.checkouts import FROZEN, INSTALLED, path_in_model
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import DataFileError
@@ -174,6 +175,10 @@ def test_one_archive_and_one_line_freeze_the_latest_revision(tmp_path):
     assert cases.returncode == Exit.OK, cases.stdout + cases.stderr
     assert json.loads(opened) == links
     assert tested.returncode == Exit.OK, tested.stdout + tested.stderr
+
+
+def test_reading_archives_does_not_keep_a_search_of_the_target_out_of_the_cache():
+    assert Fingerprints((first_nodes, crashed, roles_in)).rest
 
 
 def test_a_damaged_archive_gets_one_line(tmp_path):

@@ -20,6 +20,7 @@ FIRST = 1
 LATEST = 2
 """The revision in `reference/target`. Each earlier one has an archive in the folder `FROZEN`."""
 REVISIONS = tuple(range(FIRST, LATEST + 1))
+_CACHE_IGNORES = ("frozen",)  # it reads an archive, but only the latest revision is ever searched
 
 
 @cache
