@@ -19,9 +19,8 @@ import ast
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from functools import reduce
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
@@ -62,11 +61,11 @@ def patched(copy: Checkout, patch: Path) -> Iterator[None]:
         kept.rename(folder)
 
 
-def change_rules(root: Path, patches: Sequence[Path]) -> None:
-    """Apply patches of one commit to a checkout for good, as an edit that is not recorded yet."""
-    today, commit = _read(root / "reference"), commit_of(patches[0])
+def change_rules(root: Path, patch: Path) -> None:
+    """Apply a patch to a checkout for good, as an edit that is not recorded yet."""
+    today, commit = _read(root / "reference"), commit_of(patch)
     base = today if commit is None else rules_at(commit)
-    _write(root / "reference", with_additions(reduce(with_patch, patches, base), base, today))
+    _write(root / "reference", with_additions(with_patch(base, patch), base, today))
 
 
 def commit_of(patch: Path) -> str | None:

@@ -1,6 +1,6 @@
 """After a correct change of a role, is `make record` all that the rest of the repository needs?
 
-    python -m bench.record_after_changes [PATCH...] [--together]
+    python -m bench.record_after_changes [PATCH...]
 
 Each patch is applied to a copy of the whole checkout. There `make record` runs, and then the tests
 of the released revisions, of the stored patches and of the records. The tests of the chapter and of
@@ -15,7 +15,6 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -48,11 +47,11 @@ TESTS = (
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", "__pycache__")
 
 
-def failure_after(patches: Sequence[Path], root: Path, cache: Path) -> str | None:
+def failure_after(patch: Path, root: Path, cache: Path) -> str | None:
     """Make a change in a new copy of the checkout, and return which step fails there, if any."""
     shutil.copytree(ROOT, root, symlinks=True, ignore=NOT_COPIED)
     try:
-        change_rules(root, patches)
+        change_rules(root, patch)
     except PatchError as error:
         return f"the patch does not fit: {error}"
     variables = os.environ | {"PYTHONPATH": str(root / "src"), "MALACHI_MODEL_CACHE": str(cache)}
@@ -71,17 +70,14 @@ def main() -> int:
     """Print the output of each step, and at the end a row for each change."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("patches", nargs="*", type=Path, default=CHANGES, metavar="PATCH")
-    parser.add_argument("--together", action="store_true", help="make one change of all patches")
-    given = parser.parse_args()
-    changes = [given.patches] if given.together else [[patch] for patch in given.patches]
+    patches = parser.parse_args().patches
     rows, has_failed = [], False
     with TemporaryDirectory() as folder:
-        for number, patches in enumerate(changes):
+        for number, patch in enumerate(patches):
             begun = cpu_seconds_of_children()
-            failure = failure_after(patches, Path(folder, str(number)), Path(folder, "cache"))
+            failure = failure_after(patch, Path(folder, str(number)), Path(folder, "cache"))
             seconds = cpu_seconds_of_children() - begun
-            names = " + ".join(patch.stem for patch in patches)
-            rows.append(f"{names}: {failure or 'passes'}, {seconds:.0f} CPU s")
+            rows.append(f"{patch.stem}: {failure or 'passes'}, {seconds:.0f} CPU s")
             has_failed |= failure is not None
     print(*rows, sep="\n")
     return int(has_failed)
