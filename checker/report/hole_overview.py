@@ -13,12 +13,12 @@ from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, statu
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 LEGEND = (
-    "run: on Malachi's modules, with imitated servers. read: found in its source by a language"
+    "run: on Malachi's modules, with imitated servers. read: in its source, by a language"
     " model, which also chose the order. modelled: seen only in our model. We read the files at"
     " several commits, and each location names its commit. We also saw split-ids on running nodes"
     " of v0.7.8, and with caveats expired-range and blank-primary. For short-set, those nodes"
     " showed a segment with two of its three replicas, but no loss. repair: the step of the plan"
-    " that fixes the bug, perhaps after earlier steps."
+    " that fixes the bug, after earlier steps."
 )
 NO_REPAIR = "No repair fixes it."
 SUBJECTS: Mapping[str, Bug | Hole] = {

@@ -95,7 +95,7 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
         for what, said in found.facts:
             if what != "seen as":
                 yield what, mode_in_words(said) if what == "mode" else said
-        yield "it breaks", f"{found.law.name} [{found.law.clause}]{_location_suffix(found)}"
+        yield "it violates", f"{found.law.name} [{found.law.clause}]{_location_suffix(found)}"
         yield from _clause_fact(found)
     for name, sentence in found.properties:
         yield "the property", f"{name}: {sentence}"

@@ -226,7 +226,7 @@ def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys)
     assert "malachi-model check counters --without own\n" in said
     assert re.search(r"^counters .* broken: hidden$", said, re.MULTILINE)
     assert run(["check", "--without", "own", "--without", "hidden"]) == Exit.UNDETERMINED
-    assert "not judged: hidden\n" in capsys.readouterr().out
+    assert "not checked: hidden\n" in capsys.readouterr().out
     assert run(["check", "--without", "hidd_en"]) == Exit.USAGE
     assert "did you mean hidden" in capsys.readouterr().err
 

@@ -286,7 +286,7 @@ def test_a_configuration_file_stands_behind_the_command_line(
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[2]))
 
     assert conform("run") == Exit.OK
-    assert "judged at L2" in capsys.readouterr().out
+    assert "tested at L2" in capsys.readouterr().out
     assert conform("run", "--reference", "--only", ONE) == Exit.OK
     assert "1 scenario, " in capsys.readouterr().out
     config.write_text("colour = 1\n")

@@ -81,7 +81,7 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
 
     whole.assert_outcomes(passed=11)
     reached = "L3 in plan, roll (a partial test: 11 of *)"
-    whole.stdout.fnmatch_lines([f"malachi-model reference, judged at L3; level reached: {reached}"])
+    whole.stdout.fnmatch_lines([f"malachi-model reference, tested at L3; level reached: {reached}"])
     some = asked(pytester, CONFIG, "-k", "ROL-6 or gap", "--collect-only", "-q")
     assert some.outlines[:2] == [f"{CONFIG}::{each}" for each in ("plan-a-plan-over-a-gap", ONE)]
     one = asked(pytester, f"{CONFIG}::{ONE}", "--collect-only", "-q")

@@ -312,7 +312,7 @@ def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, g
 
     out, err = capsys.readouterr()
     golden("prove", out.splitlines()[0])
-    assert all(f"HOLE {need.hole} (F" in out for need in NEEDED.values())
+    assert all(f"KNOWN BUG {need.hole} (F" in out for need in NEEDED.values())
     assert "REFUTED" not in out
     assert "steps to prove" in err
     assert "not cached" not in err
@@ -330,7 +330,7 @@ def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
     out = capsys.readouterr().out
     assert ": opened at " in out
     golden("prove", out, "keep-latch,", "REFUTED")
-    assert "HOLE" not in out
+    assert "KNOWN BUG" not in out
 
 
 def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(golden):

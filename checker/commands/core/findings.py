@@ -52,9 +52,7 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted
 
-FINDINGS_AND_BUGS = (
-    "Each counterexample is one run that shows a bug or design flaw. A bug can have several."
-)
+FINDINGS_AND_BUGS = "Each is one run that shows a bug or design flaw. A bug can have several."
 
 
 @click.command()

@@ -257,8 +257,8 @@ def copy_boxes(copy: LoggedCopy | None, listed: Segment | None) -> list[Box]:
         return [Box("nothing", text="removed or cut")]
     first = copy.first if listed is None else min(copy.first, listed.start_offset)
     edge = None if listed is None else edge_of(listed)
-    marks = {"edge": edge, "latch": copy.latch}
-    placed = [(at, Box(kind, kind, str(at))) for kind, at in marks.items() if at is not None]
+    marks = (("edge", "seal", edge), ("latch", "fence", copy.latch))
+    placed = [(at, Box(kind, label, str(at))) for kind, label, at in marks if at is not None]
     for offset in range(max(first, copy.end - RECORDS), copy.end):
         cell, record = Box("record", str(offset), "record"), copy.records.get(offset)
         if record is not None and not isinstance(record.value.decode(errors="replace"), Unshown):

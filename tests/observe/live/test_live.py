@@ -517,7 +517,7 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
     golden("conform live", err.splitlines()[-1])
     said = " ".join(out.split())
     listed = re.search(r"faults: (\d+) (kill|whose command did not succeed)", said)
-    assert f"{listed[1]} fault" in said.partition("judged:")[2]
+    assert f"{listed[1]} fault" in said.partition("checked:")[2]
     assert (tmp_path / "undone").exists()
 
 
@@ -595,7 +595,7 @@ def test_a_signal_undoes_the_fault_and_judges_what_was_seen(names, tmp_path):
 
     assert (process.returncode, err) == (4, "")
     assert '"phase":"begin"' in written
-    assert "judged: " in out
+    assert "checked: " in out
     assert out.endswith("interrupted\n")
     assert (tmp_path / "undone").exists()
     assert [each["phase"] for each in history_in(tmp_path) if "fault" in each] == ["begin", "end"]

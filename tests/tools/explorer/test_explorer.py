@@ -139,7 +139,7 @@ def test_the_picture_marks_what_the_last_step_changed_and_nothing_else():
 
     assert [each.strip() for each in lines.splitlines() if "*" in each] == [
         "<-- answer to fence from s0: ends at 1*",
-        "primary: [0: f1.1.1] |latch 1|*",
+        "primary: [0: f1.1.1] |fence 1|*",
     ]
 
 
@@ -224,8 +224,8 @@ def test_the_search_says_no_only_where_it_saw_every_state():
 def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
     screen = look(finished("lesson-2").link, beside="D03")
 
-    assert "[1: f2.1.1 ✓]* |edge 2|* |latch 2|" in picture(screen, 0)
-    assert "|edge 1|* [1: f2.1.1 ✓]* (cut off) |latch 2|" in picture(screen, 1)
+    assert "[1: f2.1.1 ✓]* |seal 2|* |fence 2|" in picture(screen, 0)
+    assert "|seal 1|* [1: f2.1.1 ✓]* (cut off) |fence 2|" in picture(screen, 1)
     swapped = look(screen.link, swap=True)
     assert swapped.sides[0].violations == screen.sides[1].violations != []
     assert verdict_when_saved(swapped) == "as expected"
@@ -251,11 +251,11 @@ def test_a_lesson_leads_to_its_question_and_its_defect_breaks_something(name):
 @pytest.mark.parametrize(
     ("name", "at", "told"),
     [
-        ("lesson-1", 6, "head: none*"),
+        ("lesson-1", 6, "writes to: none*"),
         ("lesson-2", 8, "counter: 1\n  owes: a fence of s0\n  awaits: the end of s0"),
         ("lesson-3", 9, "view: r0 keys 0-1: [s0 open from 0] (differs from the control plane)"),
-        ("lesson-4", 4, "view: [s0 open from 0]\n  head: s0\n  counter: 1\n"),
-        ("lesson-4", 11, "head: none*"),
+        ("lesson-4", 4, "view: [s0 open from 0]\n  writes to: s0\n  counter: 1\n"),
+        ("lesson-4", 11, "writes to: none*"),
         ("lesson-4", 11, "owes: none*"),
         ("lesson-5", 13, "skip of offset 1"),
     ],

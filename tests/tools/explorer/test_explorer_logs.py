@@ -63,7 +63,7 @@ def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts(g
     assert "[t.0.0 sealed 0 → 2 on b1]*" in picture(screen)
     assert "missing" not in picture(screen)
     later = picture(look(screen.link, take=(screen.ahead,)))
-    assert "|edge 2|* [2: record]* (cut off) |latch 3|*" in later
+    assert "|seal 2|* [2: record]* (cut off) |fence 3|*" in later
     assert look(screen.link, at=2).sides[0].violations == []
 
 
@@ -102,7 +102,7 @@ def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
     assert len(screen.labels) == EVENTS + 3
     assert screen.sides[0].violations[0].contradicts[0][1].endswith("(log:2)")
     assert f"{1500 - EVENTS:,} earlier events" in look(screen.link, at=2).sides[0].notes[0]
-    assert f"|latch {high}| [{high}: record]*" in picture(screen)
+    assert f"|fence {high}| [{high}: record]*" in picture(screen)
     assert "u.0" not in picture(screen) + str(screen.labels)
     assert len(screen.link) < 10_000
 

@@ -192,7 +192,7 @@ def test_a_form_of_the_table_is_no_form_of_a_chapter(capsys: pytest.CaptureFixtu
 
 def test_the_command_finds_no_hole(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--trace"]) == Exit.OK
-    assert "; 0 holes" in capsys.readouterr().out
+    assert "; 0 gaps" in capsys.readouterr().out
 
 
 def test_the_command_shows_the_clauses_that_are_named(capsys: pytest.CaptureFixture[str]) -> None:
