@@ -1,5 +1,6 @@
 """The README's examples work, and its numbers and those of the bugs' page are the program's."""
 
+import inspect
 import os
 import re
 import subprocess
@@ -15,11 +16,14 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.network import copy_invariants
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.report.checklist import PARTS
+from malachi_model.reference.target import store
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
+RULE, INVARIANT, EXAMPLE = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
 
 
@@ -44,15 +48,19 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
 
 
 def test_the_python_of_the_readme_runs() -> None:
-    (example,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
+    exec(EXAMPLE, {})  # noqa: S102 - it is our own, and ends with an assertion
 
-    exec(example, {})  # noqa: S102 - it is our own, and ends with an assertion
+
+def test_the_rule_and_the_invariant_of_the_readme_are_the_real_ones() -> None:
+    assert inspect.getsource(store.committed_end) == RULE
+    assert inspect.getsource(copy_invariants.no_acknowledged_record_is_lost) == INVARIANT
 
 
 def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:
     reproduced = sum(each.evidence == "run" for each in BUGS.values())
 
     assert f"has {len(BUGS)} known bugs" in README
+    assert f"{sum(each.hides for each in BUGS.values())} of them can lose records" in README
     assert f"We reproduced {reproduced} of the bugs" in README
 
 
