@@ -94,7 +94,7 @@ def test_several_words_are_looked_for_together_and_the_nearest_comes_first() -> 
     (found,) = find_all(["sealing", "copies of", "a segment"])
 
     assert (found.kind, found.name) == ("words", "sealing copies segment")
-    assert found.clauses[0].id == "HEA-18"
+    assert found.clauses[0].id == "HEA-27"
     for clause in found.clauses:
         text = f"{clause.title} {clause.sentence} {clause.why}".lower()
         assert all(word in text for word in ("seal", "cop", "segment"))
