@@ -29,7 +29,7 @@ jobs:
       # Editable, so that the site can show the tests of each clause.
       - run: pip install --constraint requirements.lock --editable '.[site]'
       - run: malachi-model site build/site
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/site
 
@@ -44,4 +44,4 @@ jobs:
       url: ${{ steps.pages.outputs.page_url }}
     steps:
       - id: pages
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
