@@ -10,8 +10,8 @@ from malachi_model.checker.model.calls.calls import Mode
 from malachi_model.checker.model.calls.environment import MODES, Environment
 from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.reference.vnodes import View, merged, single
+from malachi_model.spec.commands import Command, DeleteTopic, ExtractTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, ReadReply, ReplicateReply
 from malachi_model.spec.vocabulary import (
@@ -21,6 +21,7 @@ from malachi_model.spec.vocabulary import (
     Millis,
     Offset,
     PolicyName,
+    RangeId,
     Roll,
     Segment,
     SegmentId,
@@ -68,6 +69,8 @@ class Backend:
         self.now = 0
         self._world = environment.new_backend(mode, policies=defined)
         self._latest: _Broker | None = None
+        self._former_ranges: set[RangeId] = set()
+        """The ranges that existed when a topic was removed. A stale view may still have them."""
 
     @property
     def view(self) -> View:
@@ -83,6 +86,8 @@ class Backend:
         """
         arguments.of_type("view", view, View)
         call = Environment(self._world, now=Millis(arguments.integer("now", self.now)))
+        if isinstance(command, DeleteTopic | ExtractTopic):
+            self._former_ranges.update(merged(self._world.authority).ranges)
         after, reply = call.command(view, arguments.command(command))
         self._world = world = call.world
         if world.repairs and world.mode == "raft":
@@ -139,11 +144,30 @@ class Backend:
     def _policy(self, name: PolicyName) -> TopicPolicy | None:
         return self._world.policies.get(name)
 
-    def _admit(self, broker: _Broker, repairs: frozenset[str]) -> View:
+    @property
+    def _is_empty(self) -> bool:
+        return self._world.authority == single() and not self._former_ranges
+
+    def _require_own(self, view: View) -> None:
+        """Raise ValueError if a view lists a range that a produce could never find here."""
+        if self._world.mode == "memory" or self._is_empty:
+            return
+        foreign = set(merged(view).ranges) - set(merged(self.view).ranges) - self._former_ranges
+        if foreign:
+            first = min(foreign)
+            raise ValueError(
+                f"dsrsm has range {first.seq} of the topic {first.topic}, which the backend has"
+                " never had: pass a view of this backend, or a new Backend()"
+            )
+
+    def _admit(self, broker: _Broker, repairs: frozenset[str], view: View | None) -> View:
         """Take on a broker, and return the view that it begins with. The first sets the repairs."""
         if self._latest is not None and repairs != self._world.repairs:
             raise ValueError("all brokers of a backend must have the same protocol and repairs")
-        view = self.view
+        if view is None:
+            view = self.view
+        elif self._is_empty:
+            self._world = replace(self._world, authority=view)
         self._latest = broker
         self._world = replace(self._world, repairs=repairs)
         return view

@@ -104,7 +104,9 @@ class Broker:
 
         Without a `backend`, the broker gets private stores, and its own view serves as the control
         plane. `dsrsm` is the broker's initial view, which by default is the backend's newest state.
-        If you pass a `command_fun`, the broker sends its commands there instead of to the backend.
+        A backend that is still empty starts from `dsrsm` too. Any other backend refuses a view with
+        a range that it has never had. If you pass a `command_fun`, the broker sends its commands
+        there instead of to the backend.
 
         With `protocol="repaired"`, the broker applies every repair that needs no change to its
         caller or to a coordinator, and warns you about the others. With `repairs`, it applies only
@@ -128,9 +130,10 @@ class Broker:
             placement_policy=placement_policy,
         )
         applied = repairs_for(protocol, repairs, has_command_fun=command_fun is not None)
+        if dsrsm is not None and command_fun is None:
+            backend._require_own(dsrsm)  # noqa: SLF001 - only a broker may
         broker = cls.__new__(cls)
-        newest = backend._admit(broker, applied)  # noqa: SLF001 - only a broker may
-        front = Frontend(front.options, newest if dsrsm is None else dsrsm)
+        front = Frontend(front.options, backend._admit(broker, applied, dsrsm))  # noqa: SLF001 - as above
         broker._begin(front, backend, command_fun, applied)  # noqa: SLF001 - it is this class's
         return broker
 
@@ -411,12 +414,16 @@ class Broker:
     # Refreshing and recovering.
 
     def put_cache(self, dsrsm: View, unreachable: Iterable[str] = ()) -> None:
-        """Replace the broker's view, but keep the old metadata of the `unreachable` vnodes."""
+        """Replace the broker's view, but keep the old metadata of the `unreachable` vnodes.
+
+        The method raises ValueError for a vnode that is in neither the old view nor the new one.
+        """
+        view = arguments.of_type("dsrsm", dsrsm, View)
+        known = sorted({*view.vnodes, *self._front.view.vnodes})
         vnodes = [
-            VnodeId(arguments.of_type("a vnode", each, str))
+            VnodeId(arguments.one_of("a vnode", each, known))
             for each in arguments.many("unreachable", unreachable)
         ]
-        view = arguments.of_type("dsrsm", dsrsm, View)
         self._front = self._rules.put_cache(self._front, view, vnodes)
 
     def drop_stale_active_segments(self) -> None:
@@ -524,12 +531,8 @@ class Broker:
         def numbered(
             broker: vocabulary.Broker, segment_id: SegmentId, offset: Offset, most: Count
         ) -> ReadReply:
-            # The source counts from where a read began. The reference takes each record's offset.
             reply = read(broker, segment_id, offset, most)
-            if not isinstance(reply, Records):
-                return reply
-            counted = enumerate(reply.records, offset)
-            return Records(tuple(replace(each, offset=Offset(at)) for at, each in counted))
+            return _with_offsets(reply, offset) if isinstance(reply, Records) else reply
 
         return numbered
 
@@ -556,6 +559,20 @@ class Broker:
             return result
 
         return checked
+
+
+def _with_offsets(reply: Records, first: Offset) -> Records:
+    """Give each record that has no offset the one after its predecessor's, or else `first`.
+
+    A record keeps a higher offset, because a read may step over a gap (RDG-11). A lower one, such
+    as a constant 0, is only a placeholder: with it, the cursor would never advance.
+    """
+    records, expected = [], first
+    for record in reply.records:
+        offset = expected if record.offset is None else max(expected, record.offset)
+        records.append(replace(record, offset=offset))
+        expected = Offset(offset + 1)
+    return Records(tuple(records))
 
 
 def _flaw_in(result: object, kind: object) -> str | None:

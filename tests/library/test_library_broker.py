@@ -1,6 +1,7 @@
 """`Broker` and its `Backend`, as a program uses them."""
 
 import pickle
+from dataclasses import replace
 from inspect import signature
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import pytest
 
 from malachi_model import Backend, Broker, Record, RequestError
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.spec.commands import CreateTopic, SetSegmentReplicas
+from malachi_model.spec.commands import CreateTopic, DeleteTopic, SealTopic, SetSegmentReplicas
 from malachi_model.spec.replies import Appended, Failed, Records, Sealed
 from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, SegmentId
 
@@ -200,6 +201,51 @@ def test_a_wrong_result_of_a_read_fun_raises(result):
 
     with pytest.raises(TypeError, match=r"read_fun returns .* must"):
         broker.read_consume(ROOT, "start", 1, lambda *_: result)
+
+
+@pytest.mark.parametrize(
+    ("given", "read"), [([2, 4], [2, 4]), ([None, None], [0, 1]), ([None, 3, None], [0, 3, 4])]
+)
+def test_only_records_without_an_offset_are_numbered(given, read):
+    broker = opened()
+    broker.produce("t", [A] * 5)
+    reply = Records(tuple(replace(A, offset=offset) for offset in given))
+
+    page = broker.read_consume(ROOT, "start", len(given), lambda *_: reply)
+
+    assert [record.offset for record in page.records] == read
+    assert page.cursor.offset == read[-1] + 1
+
+
+def test_an_unknown_vnode_cannot_be_unreachable():
+    broker, empty = opened(), Backend().view
+
+    with pytest.raises(ValueError, match="must be one of vnode_0"):
+        broker.put_cache(empty, ["vnode0"])
+    broker.put_cache(empty, ["vnode_0"])
+
+    assert broker.active_range_ids("t") == [ROOT]
+
+
+@pytest.mark.parametrize("mode", ["raft", "authoritative", "memory"])
+def test_an_empty_backend_starts_from_the_first_view(mode):
+    broker = Broker.open(dsrsm=opened().state.view, backend=Backend(mode))
+
+    assert broker.produce("t", [A]) == [Placement(ROOT, 0, 0)]
+
+
+def test_a_backend_takes_its_stale_views_and_refuses_foreign_ones():
+    backend, other = Backend(), opened()
+    stale = opened(backend=backend).state.view
+    other.split_range(ROOT)
+
+    with pytest.raises(ValueError, match="range 1 of the topic t"):
+        Broker.open(dsrsm=other.state.view, backend=backend)
+    for command in (SealTopic("t"), DeleteTopic("t")):
+        backend.command(backend.view, command)
+
+    assert Broker.open(dsrsm=stale, backend=backend).active_range_ids("t") == [ROOT]
+    assert Broker.open(backend=backend).active_range_ids("t") == []
 
 
 def test_a_wrong_result_of_a_command_fun_undoes_its_command():
