@@ -286,7 +286,7 @@ class JepsenHistory:
         """Add the records that an operation polled to the reads of process `who`."""
         moved, reader = set(rebalanced_keys(entry)), client_of(entry)
         consumer = self._consumers[who]
-        positions = consumer.positions
+        positions, outcome = consumer.positions, OUTCOMES[kind]
         if kind == "ok":
             consumer.polls.append((began, spot))
             self._last[reader] = Sighting(spot, reader, "")
@@ -294,13 +294,14 @@ class JepsenHistory:
             runs = self._keys[key].runs
             if key in moved:
                 runs += (
-                    ReadRun(reader, pages=[PolledPage(spot, [one], self._time)]) for one in cells
+                    ReadRun(reader, pages=[PolledPage(spot, [one], self._time, outcome)])
+                    for one in cells
                 )
             else:
                 if key not in positions:
                     positions[key] = ReadProgress(ReadRun(reader), consumer.polls)
                     runs.append(positions[key].run)
-                positions[key].run.pages.append(PolledPage(spot, cells, self._time))
+                positions[key].run.pages.append(PolledPage(spot, cells, self._time, outcome))
             if key in positions:
                 positions[key].since = len(consumer.polls)
         if moved or who in self._subscribed or kind != "ok":

@@ -60,6 +60,11 @@ class PolledPage:
     cells: list[Cell]
     time: int = 0
     """When the poll ended, on the clock of the sends; 0 if the reader has a clock of its own."""
+    outcome: Outcome = "ok"
+    """How the poll's transaction ended.
+
+    The records show what the partition held in any case, but only `ok` delivers them for certain.
+    """
 
 
 @dataclass(slots=True, eq=False)
@@ -135,6 +140,15 @@ class PartitionRecord:
     """The time of the record's first delivery, on the clock of the sends."""
     is_certain: bool = True
     """Whether `sent` is the only send that can have stored the record."""
+    is_received: bool = False
+    """Whether a poll that succeeded returned the record."""
+    may_be_received: bool = False
+    """Whether a poll that succeeded, or whose outcome is unknown, returned the record."""
+
+    @property
+    def is_acknowledged(self) -> bool:
+        """Whether the record's send succeeded."""
+        return self.sent is not None and self.sent.outcome == "ok"
 
 
 def judge_offsets(
@@ -147,10 +161,9 @@ def judge_offsets(
     """
     logs, found = list(logs), Anomalies()
     verdict.produced = sum(len(log.sent) for log in logs)
-    verdict.delivered = sum(
-        len(page.cells) for log in logs for run in log.runs for page in run.pages
-    )
-    effort = Effort(verdict.events + verdict.produced + verdict.delivered)
+    pages = [page for log in logs for run in log.runs for page in run.pages]
+    verdict.delivered = sum(len(page.cells) for page in pages if page.outcome == "ok")
+    effort = Effort(verdict.events + verdict.produced + sum(len(page.cells) for page in pages))
     earlier: list[tuple[PartitionLog, int]] = []
     for log in logs:
         partition = PartitionJudge(log, found, effort)
@@ -234,6 +247,8 @@ class PartitionJudge:
         self._match_unplaced(others)
         for run, page, cell in self._deliveries():
             record = self._cells[cell]
+            record.is_received |= page.outcome == "ok"
+            record.may_be_received |= page.outcome != "fail"
             if record.seen is None or 0 < page.time < record.delivered:
                 record.seen, record.delivered = self._sighting(run, page.spot), page.time or NEVER
             if run.end is None or not run.is_from_start:
@@ -276,7 +291,8 @@ class PartitionJudge:
             self._judge_run(run)
         self._judge_shared_offsets()
         for record in self._records if everybody else ():
-            if record.seen is None and not self._found.has("lost", record):
+            is_missing = record.is_acknowledged and not record.may_be_received
+            if is_missing and not self._found.has("lost", record):
                 self._effort.spend(len(everybody))
                 for each in everybody:
                     how = f"is missing where {each.reader} stops, and no other reader got it"
@@ -423,10 +439,9 @@ class PartitionJudge:
     def count_records(self, verdict: HistoryVerdict) -> None:
         """Add this partition's counts of judged and unjudged records to the verdict."""
         for each in self._records:
-            is_acknowledged = each.sent is not None and each.sent.outcome == "ok"
-            verdict.acknowledged += is_acknowledged
-            verdict.confirmed += is_acknowledged and each.seen is not None
-            is_open = each.seen is None or each in self._disputed
+            verdict.acknowledged += each.is_acknowledged
+            verdict.confirmed += each.is_acknowledged and each.is_received
+            is_open = (each.is_acknowledged and not each.is_received) or each in self._disputed
             verdict.unread += is_open and not self._found.has("lost", each)
 
     def _report_lost(self, record: PartitionRecord, run: ReadRun, spot: Spot, where: str) -> None:
@@ -436,7 +451,7 @@ class PartitionJudge:
         if seen is None:
             self._report("lost", record, self._sighting(run, spot), how)
         else:
-            how += f"; it was delivered on {seen.spot}"
+            how += f"; it was {'delivered' if record.is_received else 'polled'} on {seen.spot}"
             self._report("lost", record, self._sighting(run, spot), how, seen.spot)
 
     def _sighting(self, run: ReadRun, spot: Spot) -> Sighting:

@@ -518,3 +518,16 @@ def test_a_history_with_odd_fields_is_judged_or_refused_in_one_line(judge, seed)
         code, said = judge(random.choice([lines, json.dumps(lines)]))
 
         assert isinstance(said, dict) or (code, said.count("\n")) == (2, 1), lines
+
+
+@pytest.mark.parametrize("name", ["poll", "txn"])
+@pytest.mark.parametrize(
+    ("kind", "plain", "complete"), [("ok", 0, 0), ("info", 3, 3), ("fail", 3, 1)]
+)
+def test_only_a_poll_that_succeeds_delivers_for_certain(judge, name, kind, plain, complete):
+    middle = ops(f"1 invoke {name} [[:poll]]", f"1 {kind} {name} [[:poll {{7 [[1 1]]}}]]")
+    history = THREE + polled(1, "[0 0]") + middle + polled(1, "[2 2]")
+
+    assert judge(history)[0] == plain
+    assert judge("--complete", history)[0] == complete
+    assert judge("--complete", history + polled(2, "[1 1]"))[0] == 0
