@@ -29,6 +29,8 @@ LONGEST = 86_400
 LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
 """The names of the faults that last until they are undone, and so need an `undo` command."""
 RANGE = re.compile(r"\bRANGE\b")
+NEW_RANGES = {"split": 2, "merge": 1}
+"""How many ranges the faults with these names create. Ranges are numbered in order, from 0."""
 MOST_RANGES = 8
 """The `split` fault stops at this many active ranges, the number of keys in the workload."""
 NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
@@ -284,6 +286,16 @@ class Faults:
         if error or left:
             about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
         self._client.recorder.write_event(**about, phase="end")
+
+    async def ineffective_names(self) -> list[str]:
+        """Return the splits and merges whose commands succeeded, if the topic has no new range."""
+        names = [name for name in NEW_RANGES if self.done[name]]
+        # A node may be slow to learn of a split, so one answer is not enough.
+        for number in range(RANGE_TRIES) if names else ():
+            await asyncio.sleep(number / 10)
+            if await self._active_ranges() != [0]:
+                return []
+        return names
 
     async def _active_ranges(self) -> list[int]:
         """Return the topic's active ranges, or an empty list if several attempts fail.

@@ -194,6 +194,9 @@ async def _run_workload(
         await workload.run(stop)
         await asyncio.shield(faulting)
         await workload.finish()
+        for name in await faults.ineffective_names():
+            said = f"the fault {name} had no effect, since the topic still has only its first range"
+            workload.gaps.append(f"{said}: try its command by hand")
 
     working = asyncio.create_task(run_and_finish())
     try:

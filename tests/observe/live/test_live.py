@@ -457,7 +457,8 @@ def test_faults_get_their_variables_are_noted_and_are_undone(against, tmp_path):
     noted = [commands.get((e["fault"], e["phase"]), "").format(**e) for e in lines if "fault" in e]
     verbs = Counter(each.split()[0] for each in noted if each)
 
-    assert (code, header["delivery"]) == (0, "at-least-once")
+    assert (code, header["delivery"]) == (3, "at-least-once")
+    assert "the fault split had no effect" in " ".join(out.split())  # its command only echoes
     assert log.read_text().splitlines() == list(filter(None, noted))
     assert verbs["kill"] == verbs["start"] > 0
     assert f"{verbs['kill'] + verbs['split']} faults noted" in out

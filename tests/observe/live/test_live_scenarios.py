@@ -175,6 +175,8 @@ def test_the_scenario_of_the_manual_is_played(on_demo, tmp_path):
         ("ranges = [1, 2]", "the active ranges are [0]"),
         ('fault = "lose-messages", stops = true', "the node still answers"),
         ('fault = "split", range = 7', "did not succeed"),
+        ('fault = "merge", range = 0', "no two such ranges"),
+        ('fault = "merge"', "no two such ranges"),
         ('produce = ["b"], unacknowledged = true', "is acknowledged"),
         ("expired = true", "still gets records"),
     ],
@@ -288,6 +290,33 @@ def test_an_error_replaces_the_page_of_an_earlier_run(written, on_demo, capsys, 
     assert "not TOML" in page.read_text()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "second", "said"),
+    [
+        ('"split", range = 0', '"split", range = 0', "no longer active"),
+        ('"split", range = 0', '"merge", range = 0', "no two such ranges"),
+        ('"kill", node = 3', '"kill", node = 3', "already active"),
+        ('"kill", node = 3', '"pause", node = 3', "already halted"),
+        ('"kill", node = 3', '"cut-off", node = 3', "already cut off or halted"),
+        ('"lose-messages"', '"lose-messages", node = 2', "already loses"),
+    ],
+)
+def test_a_fault_that_an_earlier_one_makes_void_is_undecided(first, second, said, written, on_demo):
+    steps = (f'fault = {each}, only = "trial"' for each in (first, second))
+    code, report = on_demo(written(*steps), patience=0.5)
+
+    assert code == Exit.UNDETERMINED
+    assert said in report["runs"][1]["failure"]
+
+
+@pytest.mark.slow
+def test_a_merge_of_two_halves_has_its_effect(written, on_demo):
+    steps = ('fault = "split", range = 0', 'fault = "merge", range = 2, only = "trial"')
+
+    assert on_demo(written(*steps, "quiet = 2.5"))[0] == Exit.OK
+
+
 # The user's commands
 
 FAULTS = """
@@ -296,6 +325,8 @@ nodes = ["one", "two", "three"]
 [touch]
 do = 'echo "do $NODE" >> log{fails}'
 undo = 'echo "undo $NODE" >> log{sticks}'
+[split]
+do = 'true'
 [unused]
 do = 'echo unused >> log'
 """
@@ -342,6 +373,14 @@ def test_the_oldest_protocol_needs_a_command_that_names_the_primary(written, wit
     top = """primary = 'test "$RANGE" = 0 && echo asking && echo " three"'"""
     (code, _, _), log = with_commands(path, generation="G1", top=top)
     assert (code, log) == (Exit.OK, ["do three", "do two", "undo three", "undo two"])
+
+
+def test_a_split_whose_command_succeeds_and_does_nothing_is_undecided(written, with_commands):
+    path = written('fault = "split", range = 0, only = "trial"')
+    (code, out, _), _ = with_commands(path, "--patience", 0.3)
+
+    assert code == Exit.UNDETERMINED
+    assert "had no effect" in " ".join(out.split())
 
 
 def test_a_command_that_fails_is_undone_and_leaves_the_scenario_undecided(written, with_commands):

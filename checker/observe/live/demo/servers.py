@@ -93,6 +93,7 @@ class Demo:
         self._session = SESSIONS[wanted.generation]
         self._sessions: dict[DemoSession, None] = {}
         self._killed: set[str] = set()
+        self._isolated: set[str] = set()
 
     @property
     def addresses(self) -> list[Address]:
@@ -134,7 +135,7 @@ class Demo:
             LiveFault("lose-messages", self.lose_messages, self.resume),
             LiveFault("split", self.split, needs_range=True),
             LiveFault("split", self.split, needs_range=True),
-            LiveFault("merge", self.merge),
+            LiveFault("merge", self.split_if_needed_and_merge),
         )
         share = seconds / FAULTS / 2
         return FaultPlan(faults, [str(each) for each in self.addresses], share, min(share, 2))
@@ -142,7 +143,8 @@ class Demo:
     def scenario_plan(self) -> FaultPlan:
         """Return the faults that the steps of a scenario may name."""
         plan = self.fault_plan(1)
-        faults = (*plan.faults, LiveFault("wipe", self.wipe, self.restart))
+        faults = [each for each in plan.faults if each.name != "merge"]
+        faults += [LiveFault("merge", self.merge), LiveFault("wipe", self.wipe, self.restart)]
         return replace(plan, faults=faults, find_primary=self.find_primary)
 
     async def find_primary(self, variables: Variables) -> str:
@@ -161,6 +163,11 @@ class Demo:
     async def pause(self, variables: Variables) -> None:
         """Halt the frontend and the storage broker of the node that the variable `NODE` names."""
         front = self._target_frontend(variables)
+        if front in self.cluster.halted:
+            raise FaultError("the node is already halted")
+        self._halt(front)
+
+    def _halt(self, front: str) -> None:
         self.cluster.halted.add(front)
         self.cluster.start_act(coordinating.stop, front, BROKERS[front])
 
@@ -168,19 +175,27 @@ class Demo:
         """Resume a paused or cut-off node, bring its broker back, and stop losing messages."""
         front = self._target_frontend(variables)
         self.cluster.halted.discard(front)
+        self._isolated.discard(front)
         self.cluster.is_lossy = False
         self.cluster.start_act(coordinating.come_back, front, BROKERS[front])
 
     async def kill(self, variables: Variables) -> None:
         """Stop a node, and close its connections."""
-        await self.pause(variables)
-        self._killed.add(self._target_frontend(variables))
-        self.close_connections(self._target_frontend(variables))
+        front = self._target_frontend(variables)
+        if front in self._killed:
+            raise FaultError("the node is already stopped")
+        self._halt(front)
+        self._killed.add(front)
+        self.close_connections(front)
 
     async def wipe(self, variables: Variables) -> None:
         """Stop a node, and delete all its copies of segments."""
-        await self.kill(variables)
-        broker = BROKERS[self._target_frontend(variables)]
+        front = self._target_frontend(variables)
+        broker = BROKERS[front]
+        if not any(broker in copies for copies in self.cluster.disks.values()):
+            raise FaultError("the node has no copy to delete")
+        if front not in self._killed:
+            await self.kill(variables)
         for segment_id, copies in self.cluster.disks.items():
             if broker in copies:
                 self.cluster.set_copy("drop", segment_id, broker, None)
@@ -194,26 +209,36 @@ class Demo:
     async def cut_off(self, variables: Variables) -> None:
         """Cut the network between a node and the followers that it replicates to."""
         front = self._target_frontend(variables)
+        if front in self._isolated | self.cluster.halted:
+            raise FaultError("the node is already cut off or halted")
+        self._isolated.add(front)
         self.cluster.start_act(coordinating.isolate, front, BROKERS[front])
 
     async def lose_messages(self, _: Variables) -> None:
         """Make the network lose messages between the nodes at random, until `resume`."""
+        if self.cluster.is_lossy:
+            raise FaultError("the network already loses messages")
         self.cluster.is_lossy = True
 
     async def split(self, variables: Variables) -> None:
         """Split the range that the fault's variables `TOPIC` and `RANGE` name."""
         await self._split_or_merge(self._target_frontend(variables), (_target_range(variables),))
 
-    async def merge(self, variables: Variables) -> None:
-        """Merge two buddy ranges; a topic's only range is split first. Raises FaultError."""
-        topic = TopicName(variables["TOPIC"])
-        if len(active := self.cluster.active_ranges(topic)) == 1:
+    async def split_if_needed_and_merge(self, variables: Variables) -> None:
+        """Merge two ranges. A random schedule may ask for that while the topic has only one."""
+        if len(active := self.cluster.active_ranges(TopicName(variables["TOPIC"]))) == 1:
             await self._split_or_merge(self._target_frontend(variables), tuple(active))
+        await self.merge(variables)
+
+    async def merge(self, variables: Variables) -> None:
+        """Merge the range `RANGE` with its buddy, or else any two buddies. Raises FaultError."""
+        topic = TopicName(variables["TOPIC"])
+        named = _target_range(variables) if "RANGE" in variables else None
         blocks = self.cluster.metadata(topic).ranges
         for pair in combinations(self.cluster.active_ranges(topic), 2):
-            if are_buddies(blocks[pair[0]], blocks[pair[1]]):
+            if named in {None, *pair} and are_buddies(blocks[pair[0]], blocks[pair[1]]):
                 return await self._split_or_merge(self._target_frontend(variables), pair)
-        raise FaultError("no two ranges are buddies")
+        raise FaultError("there are no two such ranges to merge")
 
     async def _split_or_merge(self, front: str, parents: tuple[RangeId, ...]) -> None:
         """Split one range or merge two, with retries. Raises FaultError if all attempts fail.
@@ -222,6 +247,8 @@ class Demo:
         """
         if parents[0] not in self.cluster.metadata(parents[0].topic).ranges:
             raise FaultError("there is no such range")
+        if parents[0] not in self.cluster.active_ranges(parents[0].topic):
+            raise FaultError("the range is no longer active")
         for _ in range(RESHAPE_TRIES):
             self.cluster.start_act(rolling.next_parent, front, parents, (), False)
             await asyncio.sleep(RESHAPE_SECONDS)

@@ -20,6 +20,7 @@ from malachi_model.checker.observe.live.connections import (
     RefusedError,
 )
 from malachi_model.checker.observe.live.fault_commands import (
+    NEW_RANGES,
     FaultError,
     FaultPlan,
     Faults,
@@ -128,6 +129,10 @@ class Player:
                 self.course.lateness = f"step {number} ({text}) {said}"
             if isinstance(step, steps.QuietStep):
                 calm = monotonic()
+        try:
+            await self._check_new_ranges([step for _, step in numbered])
+        except StepError as error:
+            self.course.failure = f"the check of the splits and merges {error}"
 
     async def undo_faults(self) -> None:
         """Let a command that is under way end, and undo the faults that are on, the last first."""
@@ -288,6 +293,26 @@ class Player:
 
         await self._until(compare)
 
+    async def _check_new_ranges(self, taken: Sequence[AnyStep]) -> None:
+        """Wait until the ranges show every split and merge. Raises StepError.
+
+        A command may succeed and do nothing. This is checked only after the last step, because a
+        scenario may depend on a node that has not yet learned of a split.
+        """
+        faults = [it for it in taken if isinstance(it, steps.FaultStep) and it.fault in NEW_RANGES]
+        newest = sum(NEW_RANGES[step.fault] for step in faults)
+        retired = {step.range for step in faults}
+
+        async def compare() -> str:
+            """Name the active ranges, unless they are what those faults can leave."""
+            active = await self._client.active_ranges()
+            if max(active, default=0) >= newest and retired.isdisjoint(active):
+                return ""
+            return f"one had no effect, since the active ranges are {active}"
+
+        if faults:
+            await self._until(compare)
+
     async def _wait_for_expiry(self) -> None:
         """Wait until a new reader gets no record. Raises StepError.
 
@@ -317,6 +342,8 @@ class Player:
         fault = next(each for each in self._plan.faults if each.name == step.fault)
         variables = {"NODE": (fault.nodes or self._plan.nodes)[index], "TOPIC": self._client.topic}
         variables |= {} if step.range is None else {"RANGE": str(step.range)}
+        if any((it.fault, it.variables) == (fault, variables) for it in self._active):
+            raise StepError("has no effect: that fault is already active at that node")
         connection = await self._connect(self._nodes[index]) if step.stops else None
 
         async def begin() -> None:
