@@ -28,6 +28,7 @@ from malachi_model.checker.model.calls.terms import (
     to_json_line,
 )
 from malachi_model.checker.support.job_logs import is_on_github, without_commands
+from malachi_model.checker.support.output import complain
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20
@@ -259,6 +260,8 @@ def parse_message(line: bytes) -> Message:
 
 FAREWELL_MS = 500
 """The milliseconds that a child gets to exit after `bye`, before its process group is killed."""
+FAREWELL_LINES = 20
+"""How many lines of standard error are shown if a child ends with an error after `bye`."""
 
 
 class StartError(Exception):
@@ -303,8 +306,11 @@ def spawn(
 def describe_exit(child: Child) -> str | None:
     """Describe how a child process ended; return None while it runs."""
     code = child.poll()
-    if code is None:
-        return None
+    return None if code is None else describe_exit_code(code)
+
+
+def describe_exit_code(code: int) -> str:
+    """Describe how a process ended, given its exit code or its negated signal."""
     if code < 0:
         return f"was ended by signal {signal_name(-code)}"
     return f"ended with exit code {code}"
@@ -318,13 +324,18 @@ def signal_name(number: int) -> str:
         return str(number)
 
 
-def stop_child(child: Child, wait_ms: int = FAREWELL_MS) -> None:
-    """Wait up to `wait_ms` for a child to exit, then kill its whole process group."""
+def stop_child(child: Child, wait_ms: int = FAREWELL_MS) -> int | None:
+    """Wait up to `wait_ms` for a child to exit, then kill its whole process group.
+
+    Return the child's exit code, or None if it had to be killed.
+    """
+    code = None
     with contextlib.suppress(subprocess.TimeoutExpired):
-        child.wait(wait_ms / 1000)
+        code = child.wait(wait_ms / 1000)
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(child.pid, signal.SIGKILL)
     child.wait()
+    return code
 
 
 class Program:
@@ -354,31 +365,38 @@ class Program:
         return self._streams.stderr_tail()
 
     def close(self) -> None:
-        """Close the streams and stop the adapter, after a `bye` if it has a grace period."""
+        """Close the streams and stop the adapter, after a `bye` if it has a grace period.
+
+        An error at that point is shown, because it may come from a race detector or a leak checker.
+        """
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
                 self._streams.send_without_reply(BYE)
         self.end_input()
-        self._stop(self._farewell_ms)
+        code = self._stop(self._farewell_ms)
+        if code and self._farewell_ms:
+            complaints = self.stderr_tail().decode(errors="replace").splitlines()[-FAREWELL_LINES:]
+            complain(f"warning: after `bye`, the adapter {describe_exit_code(code)}", complaints)
 
     def end_input(self) -> None:
         """Close the program's input, which tells it to end."""
         self._files[0].close()
 
-    def wait_for_exit(self, deadline: float) -> None:
-        """Wait until a program on pipes has ended, at most until this monotonic time."""
+    def wait_for_exit(self, deadline: float) -> int | None:
+        """Wait at most until this monotonic time. Return the exit code, or None if it runs on."""
         self._streams.wait_for_exit(deadline)
+        return None if self._child is None else self._child.poll()
 
     def kill(self) -> None:
         """End the program without a warning, as a crash does, and close the streams."""
         self._stop(0)
 
-    def _stop(self, wait_ms: int) -> None:
-        if self._child is not None:
-            stop_child(self._child, wait_ms)
+    def _stop(self, wait_ms: int) -> int | None:
+        code = None if self._child is None else stop_child(self._child, wait_ms)
         self._streams.release_stderr()
         for file in self._files:
             file.close()
+        return code
 
 
 def start_over_pipes(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:

@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import warnings
 import weakref
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -19,7 +20,7 @@ from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.monitors import ClauseError
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.library import arguments
-from malachi_model.checker.model.network.nodes import Event, Layout, Node
+from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
 from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
@@ -28,7 +29,7 @@ from malachi_model.reference.target.values import Address
 class RolePrograms(Cast):
     """Runs the nodes of some roles as processes. A wrong answer raises AssertionError."""
 
-    def __init__(self, commands: object, layout: Layout) -> None:
+    def __init__(self, commands: object, layout: Layout, functions: Roles) -> None:
         """Start the nodes. Raises ValueError if a program does not start, or is of revision 1."""
         starts = {
             arguments.one_of("role", role, RECEIVED): partial(
@@ -36,16 +37,27 @@ class RolePrograms(Cast):
             )
             for role, command in arguments.pairs("programs", commands)
         }
-        root = Path(mkdtemp(prefix="malachi-cluster-"))
+        for role in starts:
+            if getattr(functions, role) is not getattr(Roles(), role):
+                raise ValueError(f"the {role} is in both `roles` and `programs`: leave one out")
+        self._root = root = Path(mkdtemp(prefix="malachi-cluster-"))
         super().__init__(Programs(starts, root), layout, kills=True)
-        self.close = weakref.finalize(self, _end, self.programs, root)
-        """Ends the processes. It also runs when the cluster is collected, or Python ends."""
+        self._finalizer = weakref.finalize(self, _end_and_warn, self.programs, root)
+        """Ends the processes if the cluster is collected, or Python ends, without a `close`."""
         with self._talking():
             if (revision := self.programs.handshake()) != LATEST:
                 raise ValueError(
                     f"a Cluster takes programs of revision {LATEST}, and not {revision}"
                 )
             self.form()
+
+    def close(self) -> None:
+        """End the processes. Raises AssertionError if one ends with an error."""
+        if report := self._end():
+            raise AssertionError(report)
+
+    def _end(self) -> str:
+        return _end_programs(self.programs, self._root) if self._finalizer.detach() else ""
 
     def add(self, name: Address, node: Node) -> None:
         """Start a new node, if a program has its role."""
@@ -61,10 +73,10 @@ class RolePrograms(Cast):
     @contextmanager
     def _talking(self) -> Iterator[None]:
         """End the processes at any error: after it, the state of a node is not known."""
-        if not self.close.alive:
+        if not self._finalizer.alive:
             raise ValueError("the programs of this cluster have ended: form a new one")
         with ExitStack() as on_error:
-            on_error.callback(self.close)
+            on_error.callback(self._end)
             try:
                 yield
             except ClauseError as error:
@@ -75,7 +87,7 @@ class RolePrograms(Cast):
                     "\n  ".join([str(error), *last_lines(error.complaints)])
                 ) from None
             except StartError as error:
-                raise ValueError(str(error)) from None
+                raise ValueError("\n  ".join([str(error), *last_lines(error.complaints)])) from None
             on_error.pop_all()
 
 
@@ -89,9 +101,17 @@ def _words(command: Any) -> list[str]:  # noqa: ANN401 - it is checked here
     return [os.fsdecode(word) for word in words]
 
 
-def _end(programs: Programs, root: Path) -> None:
+def _end_and_warn(programs: Programs, root: Path) -> None:
+    # A finalizer has no caller that could catch an exception.
+    if report := _end_programs(programs, root):
+        warnings.warn(report, RuntimeWarning, stacklevel=1)
+
+
+def _end_programs(programs: Programs, root: Path) -> str:
+    """End the processes, and return the report on the first that ends with an error, if any."""
     try:
-        programs.finish()
+        error = programs.finish().error
     finally:
         programs.close()
         shutil.rmtree(root, ignore_errors=True)
+    return "" if error is None else "\n  ".join([str(error), *last_lines(error.complaints)])

@@ -160,14 +160,21 @@ def replace_file(path: Path, text: str) -> None:
     Scripts look for the newest run under its fixed name, and people edit saved runs.
     """
     if _differs(path, text):
-        names = (Path(f"{path}.~{number}~") for number in count(1))
-        backup = next(name for name in names if not os.path.lexists(name))
-        try:
-            path.rename(backup)
-        except OSError as error:
-            raise CommandError(f"{path} cannot be written: {error.strerror}") from None
-        complain(f"the earlier {path} is kept as {backup.name}")
+        move_to_backup(path)
     write_file(path, text, parents=True)
+
+
+def move_to_backup(path: Path) -> None:
+    """Rename a file to its next numbered backup, and say so. Do nothing if there is no file."""
+    if not os.path.isfile(path):  # noqa: PTH113 - Path raises where access is denied
+        return
+    names = (Path(f"{path}.~{number}~") for number in count(1))
+    backup = next(name for name in names if not os.path.lexists(name))
+    try:
+        path.rename(backup)
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written: {error.strerror}") from None
+    complain(f"the earlier {path} is kept as {backup.name}")
 
 
 def save_case_file(folder: Path, stem: str, text: str) -> Path:

@@ -188,3 +188,16 @@ def test_health_waits_for_no_short_copy_that_has_expired():
     assert cluster.holders(short) == ["b2", "b3"]
     assert cluster.health().is_healed
     assert short not in cluster.segments("t")
+
+
+def test_the_help_of_health_says_that_two_replicas_survive_no_loss():
+    cluster = Cluster(replicas=2)
+    cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    assert cluster.health()
+
+    cluster.lose_disk(cluster.segments("t")[0].replicas[1].broker)
+    cluster.settle()
+
+    assert not cluster.judge()
+    assert "two replicas" in Cluster.health.__doc__

@@ -22,6 +22,7 @@ from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import default_runs, trials
 from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.programs import (
+    EXIT_SECONDS,
     Process,
     ProgramError,
     Programs,
@@ -50,8 +51,15 @@ from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below
-from malachi_model.checker.support.output import progress_line, save_case_file, say, write_file
-from malachi_model.checker.support.wording import counted, cut_middle, printable
+from malachi_model.checker.support.output import (
+    move_to_backup,
+    progress_line,
+    replace_file,
+    save_case_file,
+    say,
+    write_file,
+)
+from malachi_model.checker.support.wording import counted, cut_middle, printable, unknown
 
 PAGE_LINES = 200
 """The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
@@ -151,6 +159,13 @@ class Results:
     """For each run that passed but did not go as it is written, the reason."""
     undecided: dict[str, str] = field(default_factory=dict)
     """The cases that broke nothing but are no pass, each with the reason."""
+    bad_exit: ProgramError | None = None
+    """Set if a process ended with an error after the last run."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a run has failed, or a process has ended with an error."""
+        return self.failed is not None or self.bad_exit is not None
 
 
 def run_role(asked: RoleOptions) -> int:
@@ -163,23 +178,19 @@ def run_role(asked: RoleOptions) -> int:
         try:
             with infrequent_gc():
                 results = play_all(asked, programs, plays)
-            programs.finish()
+            results.bad_exit, lingering = programs.finish()
         except StartError as error:
-            raise CommandError(f"{error}; no {' or '.join(roles)} was tested") from None
+            said = f"{error}; no {' or '.join(roles)} was tested"
+            raise CommandError(said, Exit.USAGE, last_lines(error.complaints)) from None
         finally:
             programs.close()
-    if results.left_out:
-        results.remarks.append(
-            f"left out: {counted(results.left_out, 'run')} that revision 1 itself cannot pass"
-        )
-    if programs.revision == FIRST:
-        results.remarks.append(OLD_REVISION)
+    results.remarks += closing_remarks(results, programs, lingering)
     report: list[str] = []
     for line in report_lines(asked, results):
         say(printable(line))
         report.append(line)
     idle = [role for role in roles if not results.steps[role]]
-    if results.failed is None and idle and not results.undecided:
+    if not results.has_failed and idle and not results.undecided:
         said = f"no step of the selected runs reaches a {idle[0]}: select others"
         raise CommandError(said, Exit.UNDETERMINED)
     verdict = verdict_line(roles, results, len(plays))
@@ -193,9 +204,22 @@ def run_role(asked: RoleOptions) -> int:
         write_file(asked.markdown_path, markdown_report(verdict, report))
     if results.error is not None:
         raise results.error
-    if results.failed is not None:
+    if results.has_failed:
         return Exit.BROKEN
     return Exit.UNDETERMINED if results.undecided else Exit.OK
+
+
+def closing_remarks(results: Results, programs: Programs, lingering: list[str]) -> Iterator[str]:
+    """Yield what the test as a whole has left unchecked."""
+    if lingering:
+        yield (
+            f"note: {', '.join(lingering)} did not end within {EXIT_SECONDS} s after the input was"
+            " closed, so no exit code was checked"
+        )
+    if results.left_out:
+        yield f"left out: {counted(results.left_out, 'run')} that revision 1 itself cannot pass"
+    if programs.revision == FIRST:
+        yield OLD_REVISION
 
 
 def selected_plays(asked: RoleOptions, roles: Sequence[str]) -> dict[str, Play]:
@@ -209,7 +233,9 @@ def selected_plays(asked: RoleOptions, roles: Sequence[str]) -> dict[str, Play]:
         plays = default_runs.plays_named(roles, available_names(asked, roles))
     for pattern in asked.only:
         if not any(name_matches(name, (pattern,)) for name in plays):
-            raise CommandError(f"no run is selected by --only {pattern}", Exit.NOTHING)
+            listing = None if asked.files else f"malachi-model conform list --role {roles[0]}"
+            hint = unknown("run", pattern, plays, listing)
+            raise CommandError(f"--only {pattern} selects nothing, since {hint}", Exit.NOTHING)
     return {name: play for name, play in plays.items() if name_matches(name, asked.only)}
 
 
@@ -223,6 +249,19 @@ def available_names(asked: RoleOptions, roles: Sequence[str]) -> list[str]:
     if not asked.only:
         return names
     return [*races, *names, *filter(default_runs.SEEDED.fullmatch, asked.only)]
+
+
+def list_runs(role: str) -> None:
+    """Print the names that `--only` takes for a role, and mark those of the default test."""
+    default = dict.fromkeys(default_runs.default_names([role]))
+    names = default | dict.fromkeys(default_runs.races_for([role]))
+    width = max(map(len, names))
+    for name in names:
+        say(f"{name:<{width}}  {'default' if name in default else 'only on request'}")
+    say(
+        f"{counted(len(names), 'run')}, of which the default test has {len(default)};"
+        " --only also takes random-N and slow-N with any seed N"
+    )
 
 
 def cases_in(path: Path) -> list[Path]:
@@ -321,6 +360,8 @@ def report_lines(asked: RoleOptions, results: Results) -> Iterator[str]:
     """Yield the remarks, the failing run, and the command that plays it again."""
     yield from results.remarks
     yield from (f"UNDECIDED {name}: {why}" for name, why in results.undecided.items())
+    if results.bad_exit is not None:
+        yield from bad_exit_lines(results.bad_exit)
     if results.failed is None:
         return
     name, failure = results.failed
@@ -329,6 +370,12 @@ def report_lines(asked: RoleOptions, results: Results) -> Iterator[str]:
         yield from failure.lines()
         yield from log_lines(failure)
     yield f"again: {prepare_replay(asked, name, failure)}"
+
+
+def bad_exit_lines(error: ProgramError) -> Iterator[str]:
+    """Yield how a process ended after the last run, and the end of its standard error."""
+    yield f"FAILED: {error}"
+    yield from (f"  {line}" for line in last_lines(error.complaints))
 
 
 def log_lines(failure: Failure) -> Iterator[str]:
@@ -346,6 +393,9 @@ def verdict_line(roles: Sequence[str], results: Results, selected: int) -> str:
     if results.failed is not None:
         fails = "fails" if is_one else "fail together, and none alone"
         return f"{who} {fails}, after {len(results.passed)} of {selected} runs had passed"
+    if results.bad_exit is not None:
+        passed = f"{len(results.passed)} of {selected} runs had passed"
+        return f"the {results.bad_exit.role} fails when it exits, after {passed}"
     if results.undecided:
         share = f"{len(results.undecided)} of {counted(selected, 'run')}"
         return f"{who} {'is' if is_one else 'are'} undecided in {share}"
@@ -365,14 +415,23 @@ def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
         case = case_of_run(run, Heading(stem, printable(failure.title)))
         # The breach is the program's, so the case must not expect it of the reference.
         path = save_case_file(asked.save, stem, case_to_toml(replace(case, breaks=None)))
-        for node, log in failure.logs.items():
-            write_file(path.with_suffix(f".{node}.log"), log.decode(errors="replace"))
+        save_logs(path, failure)
         selection = ["--scenarios", str(path)]
     elif asked.files:
         selection = ["--scenarios", name]
     else:
         selection = ["--only", name]
     return asked.command(*selection)
+
+
+def save_logs(case: Path, failure: Failure) -> None:
+    """Write each node's standard error beside a saved case, and keep earlier logs as backups."""
+    for node in sorted({*failure.run.player.network.nodes, *failure.logs}):
+        path = case.parent / f"{case.stem}.{node}.log"
+        if node in failure.logs:
+            replace_file(path, failure.logs[node].decode(errors="replace"))
+        else:
+            move_to_backup(path)  # It would pass for a log of this run.
 
 
 def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
@@ -392,6 +451,10 @@ def junit_report(role: str, results: Results) -> str:
         text = "\n".join(map(printable, [*failure.lines(), *log_lines(failure)]))
         result = ci_formats.junit_failure(printable(failure.title), "fail", text)
         cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
+    if results.bad_exit is not None:
+        text = "\n".join(map(printable, bad_exit_lines(results.bad_exit)))
+        result = ci_formats.junit_failure(printable(str(results.bad_exit)), "fail", text)
+        cases.append(ci_formats.junit_case("exit code", role, result, seconds=None))
     return ci_formats.junit_xml({"malachi-model conform": cases}, ("role", role), is_strict=True)
 
 

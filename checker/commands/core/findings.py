@@ -177,7 +177,7 @@ def save_pictures(
     for bug in (each for each in named if isinstance(each, Bug)):
         if folder and bug.hole and (status := status_of(bug.hole)).finding in runs:
             picture = run_picture(status, runs[status.finding], bug.title)
-            output.write_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
+            output.replace_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
 
 
 def show_bug_or_hole(

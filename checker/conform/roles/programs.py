@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from malachi_model.checker.conform.channel import ChannelError, Line, StrayOutputError
 from malachi_model.checker.conform.messages import Limits, Message
+from malachi_model.checker.conform.pipes_and_sockets import StartError, describe_exit_code
 from malachi_model.checker.conform.roles.envelopes import Init, event_line, read_answer, revision_in
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import wording
@@ -38,8 +39,8 @@ class Process(Protocol):
     def end_input(self) -> None:
         """Close the input of the process."""
 
-    def wait_for_exit(self, deadline: float) -> None:
-        """Wait until the process has ended, at most until this monotonic time."""
+    def wait_for_exit(self, deadline: float) -> int | None:
+        """Wait at most until this monotonic time. Return the exit code, or None if it runs on."""
 
     def kill(self) -> None:
         """End the process without a warning."""
@@ -61,6 +62,15 @@ class ProgramError(Exception):
 
 class RevisionError(ValueError):
     """Raised when programs, or a program and a case, are of different revisions."""
+
+
+class Ending(NamedTuple):
+    """How the processes ended after their input was closed."""
+
+    error: ProgramError | None
+    """Describes the first process that ended with an error, if any did."""
+    lingering: list[Address]
+    """The nodes whose processes did not end in time, so that their exit codes are unknown."""
 
 
 def role_of(node: Node) -> str:
@@ -120,7 +130,7 @@ class Programs:
         self._last_msg_id = 0
 
     def handshake(self) -> int:
-        """Return the revision of the programs. Raises ProgramError and RevisionError."""
+        """Return the programs' revision. Raises ProgramError, RevisionError and StartError."""
         if self.revision is None:
             layout, named = small_layout(), {}
             for name, node in first_nodes(layout).items():
@@ -137,7 +147,13 @@ class Programs:
         worker.process = self._starts[worker.role]()
         folder = self._root / "handshake"
         _empty(folder)
-        self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
+        try:
+            self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
+        except ProgramError as error:
+            if self.revision is not None or error.outcome != "error/exit":
+                raise
+            # It has never answered, so the likely cause is a wrong path or a syntax error.
+            raise StartError(f"the program did not start: {error}", error.complaints) from None
         revision = revision_in(self.lines[-1][1])
         if revision == FIRST:
             # Such a program may count on a `Start` after each `Init`.
@@ -216,14 +232,23 @@ class Programs:
         """Return the end of the standard error of each node that has written any."""
         return {name: log for name in sorted(self._nodes) if (log := self._nodes[name].log)}
 
-    def finish(self) -> None:
-        """Close the input of all processes, and give them time to end by themselves."""
-        processes = [each.process for each in self._workers if each.process is not None]
-        for process in processes:
+    def finish(self) -> Ending:
+        """Close the input of all processes, and give them time to end by themselves.
+
+        Race detectors and leak checkers let a program run on, and fail it only when it ends.
+        """
+        processes = {each: each.process for each in self._workers if each.process is not None}
+        for process in processes.values():
             process.end_input()
         deadline = time.monotonic() + EXIT_SECONDS
-        for process in processes:
-            process.wait_for_exit(deadline)
+        codes = {worker: process.wait_for_exit(deadline) for worker, process in processes.items()}
+        lingering = [worker.name for worker, code in codes.items() if code is None]
+        for worker, code in codes.items():
+            if code:
+                who = f"the {worker.role} {worker.name}"
+                text = f"after its input was closed, {who} {describe_exit_code(code)}"
+                return Ending(ProgramError("error/exit", text, worker.log, worker.role), lingering)
+        return Ending(None, lingering)
 
     def close(self) -> None:
         """Kill all processes that are left."""

@@ -96,8 +96,10 @@ class RoleServer:
     def end_input(self) -> None:
         """Do nothing: there is no input to close."""
 
-    def wait_for_exit(self, deadline: float) -> None:
-        """Do nothing: there is no process to wait for."""
+    def wait_for_exit(self, deadline: float) -> int:
+        """Return the exit code of success: there is no process to wait for."""
+        del deadline
+        return 0
 
     def kill(self) -> None:
         """Do nothing: there is no process to end."""

@@ -14,6 +14,7 @@ from markdown_it import MarkdownIt
 from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import MOST_BYTES
+from malachi_model.checker.conform.roles.default_runs import default_names, races_for
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
@@ -102,13 +103,12 @@ ANSWER = (
     ("code", "words"),
     [
         ("time.sleep(60)", "error/timeout"),
-        ("sys.exit(3)", "ended with exit code 3"),
         ("print('hello', flush=True); sys.stdin.read()", "write logs to standard error"),
         (ANSWER % {"type": "Done", "in_reply_to": 9, "sends": []}, "in_reply_to of body must be 1"),
         (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [5]}, "sends[0]"),
         (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [], "revision": 3}, "revision 3"),
     ],
-    ids=["hangs", "dies", "logs", "wrong-id", "nonsense", "later-revision"],
+    ids=["hangs", "logs", "wrong-id", "nonsense", "later-revision"],
 )
 def test_a_program_that_misbehaves_gets_one_line_and_a_saved_run(code, words, tmp_path, capsys):
     program = [sys.executable, "-S", "-c", f"import json, sys, time; input(); {code}"]
@@ -162,6 +162,8 @@ def test_a_run_that_ends_in_a_malformed_line_is_played_again(saves, tmp_path, ca
         (["conform", "run", "--program", "store=node", "store.js"], Exit.USAGE, "one word"),
         ([*STORE, "--reference", "--program", "store=x"], Exit.USAGE, "two programs"),
         (["conform", "serve", "--revision", "1"], Exit.USAGE, "--role"),
+        ([*STORE, "--reference", "--only", "plain-request"], Exit.NOTHING, "mean plain-requests"),
+        (["conform", "list", "--role", "store", "--wrong"], Exit.USAGE, "--role"),
         (["conform", "init"], Exit.USAGE, "--role"),
     ],
 )
@@ -170,6 +172,15 @@ def test_a_wrong_command_is_refused_in_one_line(arguments, code, words, capsys):
 
     (line,) = capsys.readouterr().err.splitlines()
     assert words in line
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_the_listed_runs_can_be_selected(role, capsys):
+    assert run(["conform", "list", "--role", role]) == Exit.OK
+
+    rows = dict(line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines()[:-1])
+    assert [name for name, kind in rows.items() if kind == "default"] == default_names([role])
+    assert rows.keys() >= races_for([role]).keys()
 
 
 def test_a_case_that_asks_the_program_nothing_is_no_pass(tmp_path, capsys):
@@ -203,7 +214,7 @@ def test_a_skeleton_describes_the_start_and_the_tick_of_its_own_role(role):
 
     assert "DURABLE" not in role_skeleton(role)
     assert said["Start"].startswith(f"The {role} ")
-    assert ("followers" in said["Tick"]) == (role == "store")
+    assert ("follower" in said["Tick"]) == (role == "store")
 
 
 def test_the_page_of_a_role_keeps_text_as_text_and_fits_the_limit():

@@ -1,0 +1,116 @@
+"""Programs that never start, die, or end with an error, and the logs that they leave."""
+
+import gc
+import shlex
+import sys
+
+import pytest
+
+from malachi_model import Cluster, Roles
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes
+from malachi_model.checker.support.exits import Exit
+
+IDLE = """
+import json, sys
+for line in sys.stdin:
+    asked = json.loads(line)
+    body = {"type": "Done", "in_reply_to": asked["body"]["msg_id"], "revision": 2, "sends": []}
+    print(json.dumps({"src": asked["dest"], "dest": "harness", "body": body}), flush=True)
+"""
+"""A node that sends nothing, which a coordinator may do until its first tick."""
+FOUND = "print('a data race', file=sys.stderr, flush=True); "
+RUN = ["conform", "run", "--role", "coordinator"]
+
+
+def python(code):
+    return [sys.executable, "-S", "-c", code]
+
+
+@pytest.fixture
+def restart(tmp_path):
+    """The options for a case in which the coordinator only restarts."""
+    case = tmp_path / "restart.toml"
+    case.write_text(
+        'format = "malachi-case/1"\nname = "restart"\n[target]\nrevision = 2\n'
+        'coordinators = ["c1"]\n'
+        '[target.settings]\nfirst_disks = [{broker = "b1", id = 0}]\nreplicas = 1\n'
+        '[[steps]]\ntype = "Restart"\nnode = "c1"\n'
+    )
+    return ["--scenarios", str(case)]
+
+
+@pytest.mark.parametrize(
+    ("end", "words"),
+    [("sys.exit(66)", "exit code 66"), ("import os; os.kill(os.getpid(), 15)", "SIGTERM")],
+)
+def test_a_program_that_ends_with_an_error_fails(end, words, restart, tmp_path, capsys):
+    junit = tmp_path / "junit.xml"
+
+    code = run([*RUN, *restart, "--junit", str(junit), "--", *python(IDLE + FOUND + end)])
+
+    assert code == Exit.BROKEN
+    for report in (capsys.readouterr().out, junit.read_text("utf-8")):
+        assert words in report
+        assert "a data race" in report
+
+
+def test_a_program_that_does_not_end_passes_with_a_note(restart, capsys, monkeypatch):
+    monkeypatch.setattr("malachi_model.checker.conform.roles.programs.EXIT_SECONDS", 0.05)
+
+    assert run([*RUN, *restart, "--", *python(IDLE + "import time; time.sleep(60)")]) == Exit.OK
+    assert "c1 did not end" in capsys.readouterr().out
+
+
+def test_a_cluster_reports_a_program_that_ends_with_an_error():
+    programs = {"coordinator": python(IDLE + FOUND + "sys.exit(66)")}
+
+    with pytest.raises(AssertionError, match=r"exit code 66\s+a data race"):
+        Cluster(programs=programs).close()
+    with pytest.raises(KeyError) as raised, Cluster(programs=programs):
+        raise KeyError
+    assert "exit code 66" in raised.value.__notes__[0]
+    forgotten = [Cluster(programs=programs)]
+    with pytest.warns(RuntimeWarning, match="exit code 66"):
+        forgotten.clear(), gc.collect()
+
+
+def test_the_error_of_an_adapter_after_bye_is_shown(capsys):
+    code = f"import sys; input(); print('{{}}', flush=True); input(); {FOUND}sys.exit(66)"
+    adapter = start_over_pipes(python(code), Limits())
+    adapter.exchange({"type": "hello"})
+
+    adapter.close()
+
+    assert "exit code 66\n  a data race" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "program", [[sys.executable, "-S", "no-such-file.py"], python("input()"), python("(")]
+)
+def test_a_program_that_ends_before_its_first_answer_did_not_start(program, capsys):
+    assert run([*RUN, "--", *program]) == Exit.USAGE
+    assert "did not start" in capsys.readouterr().err
+    with pytest.raises(ValueError, match="did not start"):
+        Cluster(programs={"coordinator": shlex.join(program)})
+
+
+def test_a_program_that_dies_later_fails_and_its_earlier_logs_are_kept(restart, tmp_path, capsys):
+    for log in ("first", "second", ""):
+        program = python(f"{IDLE}    sys.stderr.write({log!r}); sys.exit(3)")
+        code = run([*RUN, *restart, "--save", str(tmp_path / "kept"), "--", *program])
+        assert code == Exit.BROKEN
+
+    logs = {path.name: path.read_text() for path in (tmp_path / "kept").glob("*.log*")}
+    name = "coordinator-restart.c1.log"
+    assert logs == {f"{name}.~1~": "first", f"{name}.~2~": "second"}
+    assert capsys.readouterr().err.count("is kept as") == 2
+
+
+def test_a_role_cannot_have_both_a_function_and_a_program():
+    idle, programs = (lambda node, _: (node, ())), {"coordinator": python(IDLE)}
+
+    with pytest.raises(ValueError, match="coordinator is in both"):
+        Cluster(roles=Roles(coordinator=idle), programs=programs)
+    Cluster(roles=Roles(store=idle), programs=programs).close()
