@@ -7,6 +7,11 @@ of the released revisions, of the stored patches and of the records. The tests o
 the roles are left out, because the author of a change has to update those. The exit code is 1 if
 anything fails.
 
+The cases, links and programs that were released for the latest revision are tried apart. They run
+with today's roles, so a change that they can notice, such as a new field in a message to a released
+program, breaks them. No record can help there: the row then says that the change needs a new
+revision before it is released.
+
 The copies share one cache, so only the first pays for the protocols that no patch changes.
 """
 
@@ -31,8 +36,6 @@ CHANGES = (
 TESTS = (
     # Revisions.
     "tests/target/test_target_revisions.py",
-    "tests/project/test_released_programs.py",
-    "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state",
     "tests/project/test_released.py::test_every_released_name_can_be_used_as_it_was",
     "tests/library/test_library_older_functions.py",
     # Stored patches.
@@ -44,11 +47,16 @@ TESTS = (
     "tests/project/test_recorded_rules.py",
     "tests/prove/test_target_inputs.py",
 )
+PROGRAMS = "tests/project/test_released_programs.py"
+LINKS = "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state"
+OF_LATEST = "b518dc47 or released_link"
+"""Selects the tests of what was released for the latest revision."""
+PYTEST = (sys.executable, "-m", "pytest", "-q", "-m", "not long")
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", "__pycache__")
 
 
-def failure_after(patch: Path, root: Path, cache: Path) -> str | None:
-    """Make a change in a new copy of the checkout, and return which step fails there, if any."""
+def result_after(patch: Path, root: Path, cache: Path) -> str:
+    """Make a change in a new copy of the checkout, and say whether it passes there."""
     shutil.copytree(ROOT, root, symlinks=True, ignore=NOT_COPIED)
     try:
         change_rules(root, patch)
@@ -58,12 +66,16 @@ def failure_after(patch: Path, root: Path, cache: Path) -> str | None:
     steps = {
         # The copy has no `.venv` of its own, and needs none.
         "make record": ["make", "record", f"BIN={Path(sys.executable).parent}", "READY="],
-        "the tests": [sys.executable, "-m", "pytest", "-q", "-m", "not long", *TESTS],
+        "the tests": [*PYTEST, *TESTS],
+        "the files of earlier releases": [*PYTEST, PROGRAMS, "-k", f"not ({OF_LATEST})"],
     }
     for name, command in steps.items():
         if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
             return f"{name} failed"
-    return None
+    command = [*PYTEST, PROGRAMS, LINKS, "-k", OF_LATEST]
+    if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
+        return "passes, but needs a new revision"
+    return "passes"
 
 
 def main() -> int:
@@ -75,10 +87,10 @@ def main() -> int:
     with TemporaryDirectory() as folder:
         for number, patch in enumerate(patches):
             begun = cpu_seconds_of_children()
-            failure = failure_after(patch, Path(folder, str(number)), Path(folder, "cache"))
+            result = result_after(patch, Path(folder, str(number)), Path(folder, "cache"))
             seconds = cpu_seconds_of_children() - begun
-            rows.append(f"{patch.stem}: {failure or 'passes'}, {seconds:.0f} CPU s")
-            has_failed |= failure is not None
+            rows.append(f"{patch.stem}: {result}, {seconds:.0f} CPU s")
+            has_failed |= not result.startswith("passes")
     print(*rows, sep="\n")
     return int(has_failed)
 
