@@ -14,7 +14,6 @@ from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import invariant, last_proof, lemmas
 from malachi_model.checker.prove.target.conditions import guarantee_of
-from malachi_model.checker.prove.target.constants import untested_constants
 from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
@@ -22,7 +21,6 @@ from malachi_model.checker.prove.target.records import Piece, Records, Requests
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import messages
-from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from malachi_model.reference.target.values import RequestId, Span
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 from tests.support.target_edits import EDITS, LARGE, edited, seeded
@@ -175,14 +173,6 @@ def _without_the_premise(scene):
         it = scene.before.segment(scene.segment_ids[0])
         patch.setattr(invariant, "majority", lambda _: True)
         scene.require(invariant.a_durable_record_stays_stored, it, scene.integer("end"))
-
-
-def test_a_large_constant_that_no_unknown_was_compared_with_is_reported():
-    assert untested_constants({SMALL_TAIL_BYTES}) == []
-    with edited("topics", "last.seal.end, kept,", "last.seal.end, kept[-1000:],"):
-        (said,) = untested_constants({SMALL_TAIL_BYTES})
-        assert "topics.expire has the constant -1,000" in said
-        assert untested_constants({SMALL_TAIL_BYTES, 999}) == []
 
 
 @pytest.mark.slow

@@ -3,10 +3,12 @@
 They were written in sight of the proof. `{when}` is the condition under which a role goes wrong.
 """
 
+import linecache
 from contextlib import contextmanager
 from importlib import import_module
 from inspect import getsource, isclass, isfunction
 from typing import NamedTuple
+from unittest.mock import patch
 
 LARGE = 1 << 40
 
@@ -211,17 +213,21 @@ def _functions(namespace):
 
 @contextmanager
 def edited(module_name, old, new):
-    """Within the block, the functions of a module of the roles have their edited code."""
+    """Within the block, a module of the roles has its edited source, and its functions run that."""
     module = import_module(f"malachi_model.reference.target.{module_name}")
     source, namespace = getsource(module), dict(vars(module))
     assert source.count(old) == 1, f"{module_name} has {old!r} {source.count(old)} times"
-    exec(compile(source.replace(old, new), module.__file__, "exec"), namespace)  # noqa: S102 - the reference's source
+    text = source.replace(old, new)
+    exec(compile(text, module.__file__, "exec"), namespace)  # noqa: S102 - the reference's source
     functions = _functions(vars(module))
     codes = {name: each.__code__ for name, each in functions.items()}
     try:
         for name, each in _functions(namespace).items():
             functions[name].__code__ = each.__code__
-        yield
+        # `inspect` reads this cache, and does not compare an entry without a time with its file.
+        entry = len(text), None, text.splitlines(keepends=True), module.__file__
+        with patch.dict(linecache.cache, {module.__file__: entry}):
+            yield
     finally:
         for name, code in codes.items():
             functions[name].__code__ = code
