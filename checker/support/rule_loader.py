@@ -6,11 +6,9 @@ And `print` writes to standard error, because standard output may be JSON or a w
 
 import ast
 import sys
-import tokenize
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from inspect import CO_GENERATOR, getblock, unwrap
-from opcode import opmap
+from inspect import isgeneratorfunction, unwrap
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType, NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
@@ -19,6 +17,7 @@ from malachi_model.checker.support.rule_errors import NO_RESULT
 
 PACKAGE = "malachi_model.reference."
 _CACHE_IGNORES = ("sys",)  # the cache refuses the rule that prints, and so can name it
+_BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 
 
 class RuleFinder:
@@ -71,7 +70,8 @@ def functions_in(module: ModuleType) -> Iterator[FunctionType]:
     values = list(vars(module).values())
     for each in values.copy():
         if isinstance(each, type) and each.__module__ == module.__name__:
-            values += vars(each).values()
+            # From Python 3.14 on, the compiler adds a function that computes the annotations.
+            values += (it for name, it in vars(each).items() if not name.startswith("__annotate"))
     for each in values:
         inner = each.fget if isinstance(each, property) else each
         function = unwrap(inner) if callable(inner) and not isinstance(inner, type) else None
@@ -79,21 +79,13 @@ def functions_in(module: ModuleType) -> Iterator[FunctionType]:
             yield function
 
 
-def _may_lack_result(function: FunctionType) -> bool:
-    """Return whether a function has a way to return None, although its type forbids that."""
-    code = function.__code__
-    if code.co_flags & CO_GENERATOR or None not in code.co_consts:
-        return False
-    none = code.co_consts.index(None) % 256
-    returns = [bytes((opmap["LOAD_CONST"], none, opmap["RETURN_VALUE"]))]
-    if "RETURN_CONST" in opmap:  # Python 3.12 and 3.13
-        returns.append(bytes((opmap["RETURN_CONST"], none)))
-    if not any(each in code.co_code for each in returns):
-        return False
+def _needs_result(function: FunctionType) -> bool:
+    """Return whether a function's type forbids it to return None."""
     try:
-        return not _allows_none(get_type_hints(function).get("return", Any))
+        hint = get_type_hints(function).get("return", Any)
     except NameError:  # a type that only the type checker imports
         return False
+    return not (isgeneratorfunction(function) or _allows_none(hint))
 
 
 def _allows_none(hint: object) -> bool:
@@ -106,25 +98,50 @@ def _allows_none(hint: object) -> bool:
 def _guard_results(module: ModuleType) -> None:
     """Compile again each function that may return None against its type, so that it raises.
 
+    Only the source decides which functions those are, because byte code differs between Pythons.
     A `match` is trusted to have a case for every value. So the unedited reference keeps its code,
     and its cached verdicts are the same in every process.
     """
-    for function in filter(_may_lack_result, list(functions_in(module))):
+    tree = ast.parse(Path(str(module.__file__)).read_bytes())
+    suspects = {
+        (node.name, _first_line(node)): node
+        for node in _statements_in(tree.body, is_nested=True)
+        if isinstance(node, ast.FunctionDef) and _may_return_none(node)
+    }
+    for function in list(functions_in(module)):
         old = function.__code__
-        tree = _parse_definition(old)
-        nodes = (each for each in ast.walk(tree) if isinstance(each, ast.FunctionDef))
-        node = next((each for each in nodes if _first_line(each) == old.co_firstlineno), None)
-        if node is None:
+        node = suspects.pop((old.co_name, old.co_firstlineno), None)
+        if node is None or not _needs_result(function):
             continue
-        guard = _RequireResult()
-        body = list(map(guard.visit, node.body))
-        if not (guard.has_replaced or _reaches_end(body)):
-            continue
-        node.body = [*body, _raising(body[-1])]
+        node.body = [*map(_RequireResult().visit, node.body), _raising(node.body[-1])]
         compiled = compile(ast.fix_missing_locations(tree), old.co_filename, "exec")
         for code in _nested_code(compiled):
             if (code.co_qualname, code.co_firstlineno) == (old.co_qualname, old.co_firstlineno):
                 function.__code__ = code
+
+
+def _may_return_none(function: ast.FunctionDef) -> bool:
+    """Return whether a function has a `return` without a result, or may end without any."""
+    statements = _statements_in(function.body, is_nested=False)
+    return _reaches_end(function.body) or any(map(_returns_none, statements))
+
+
+def _returns_none(statement: ast.AST) -> bool:
+    match statement:
+        case ast.Return(None | ast.Constant(None)):
+            return True
+        case _:
+            return False
+
+
+def _statements_in(body: Iterable[ast.AST], *, is_nested: bool) -> Iterator[ast.AST]:
+    """Yield the statements of a block at any depth, and with `is_nested` those of its functions."""
+    for statement in body:
+        yield statement
+        if is_nested or not isinstance(statement, ast.FunctionDef):
+            for block in _BLOCKS:
+                if inner := getattr(statement, block, None):
+                    yield from _statements_in(inner, is_nested=is_nested)
 
 
 def _reaches_end(body: Sequence[ast.stmt]) -> bool:
@@ -136,18 +153,12 @@ def _reaches_end(body: Sequence[ast.stmt]) -> bool:
             return _reaches_end(branch.body) or _reaches_end(branch.orelse)
         case ast.Match() as choice:
             return any(_reaches_end(each.body) for each in choice.cases)
+        case ast.While(ast.Constant(True), loop):
+            return any(isinstance(it, ast.Break) for it in _statements_in(loop, is_nested=False))
+        case ast.Try(tried, handlers, otherwise):
+            return _reaches_end(otherwise or tried) or any(_reaches_end(it.body) for it in handlers)
         case _:
             return True
-
-
-def _parse_definition(code: CodeType) -> ast.Module:
-    """Parse the source of a function; for a method or an inner function, that of its module."""
-    with tokenize.open(code.co_filename) as file:
-        lines = file.readlines()
-    before = code.co_firstlineno - 1
-    if before >= len(lines) or lines[before][0].isspace():
-        return ast.parse("".join(lines))
-    return ast.parse("\n" * before + "".join(getblock(lines[before:])))
 
 
 def _first_line(function: ast.FunctionDef) -> int:
@@ -158,13 +169,9 @@ def _first_line(function: ast.FunctionDef) -> int:
 class _RequireResult(ast.NodeTransformer):
     """Replaces `return` and `return None` by a `raise`."""
 
-    has_replaced = False
-
     def visit_Return(self, node: ast.Return) -> ast.stmt:
         """Return the statement that takes the place of a `return`."""
-        is_none = node.value is None or ast.unparse(node.value) == "None"
-        self.has_replaced |= is_none
-        return _raising(node) if is_none else node
+        return _raising(node) if _returns_none(node) else node
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.stmt:
         """Leave an inner function as it is: it has its own type."""
