@@ -128,7 +128,8 @@ def test_a_repair_and_the_clauses_that_it_replaces_name_each_other() -> None:
     marked = {
         (repair, clause.id)
         for clause in clauses()
-        for repair in re.findall(r"Replaced by (REP-\d+): ", clause.why)
+        for listed in re.findall(r"With the repairs, this rule is replaced by ([^:]+):", clause.why)
+        for repair in re.findall(r"REP-\d+", listed)
     }
     named = {
         (clause.id, replaced)
