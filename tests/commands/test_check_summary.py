@@ -164,7 +164,9 @@ def test_each_further_broken_invariant_is_named_or_counted(check, count):
 
     rest = re.search(r"(\d+) more invariants", said)
     assert fits(said)
-    assert len(re.findall(r"broken: law_", said)) + (int(rest[1]) if rest else 0) == count
+    assert (
+        len(re.findall(r"(?:broken|violated): law_", said)) + (int(rest[1]) if rest else 0) == count
+    )
 
 
 def test_the_command_of_a_failure_shows_what_each_step_changes(check):
