@@ -153,7 +153,9 @@ def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):
 
     assert run(["prove", law["law"]]) == Exit.OK
     assert run(["prove"]) == Exit.UNDETERMINED
-    assert "UNKNOWN a_sealed_length_is_what_closing_answered: no step" in capsys.readouterr().out
+    assert "UNKNOWN a_sealed_length_is_what_closing_answered: it applied to no step" in (
+        capsys.readouterr().out
+    )
 
 
 @pytest.mark.parametrize("verdict", ["refuted", "unknown"])
