@@ -1,13 +1,16 @@
-"""Parts of values, which take their places in a slim search. To ask one for more is an error.
+"""Stand-ins for values of which a slim search keeps only a part. To ask one for more is an error.
 
 So the search does not assume that the rest is never read: it finds out, and then begins again.
+
+Python answers many questions about an object by itself, such as `==`, `repr`, `isinstance` and the
+patterns of `match`. A stand-in has to refuse each of them, or the code would go on with a wrong
+answer. Only `is` and `type()` cannot be intercepted.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from malachi_model.reference.target.store import Copy
-from malachi_model.reference.target.values import Disk, Topic
 from malachi_model.spec.vocabulary import SegmentId
 
 
@@ -15,52 +18,119 @@ class ReadsMoreError(Exception):
     """A judge or a role looks at something that the search has left out, to be faster."""
 
 
-class _Excerpt:
-    def _refuse(self, *_: object) -> NoReturn:
+class Tripwire:
+    """Remembers that a stand-in has refused a read, because the reader may catch the error."""
+
+    def __init__(self) -> None:
+        self.is_tripped = False
+
+    def trip(self) -> NoReturn:
+        """Refuse a read."""
+        self.is_tripped = True
         raise ReadsMoreError
+
+    def require_intact(self) -> None:
+        """Raise ReadsMoreError if a read was ever refused."""
+        if self.is_tripped:
+            raise ReadsMoreError
+
+
+class Excerpt:
+    """A stand-in that refuses every use. A subclass allows the few that it can answer truly."""
+
+    __slots__ = ("_tripwire",)
+
+    def __init__(self, tripwire: Tripwire) -> None:
+        self._tripwire = tripwire
+
+    def _refuse(self, *_: object) -> NoReturn:
+        self._tripwire.trip()
+
+    def __getattr__(self, _name: str) -> object:
+        self._refuse()
 
     def __getitem__(self, _index: object) -> object:
         self._refuse()
 
-    __getattr__ = __iter__ = __len__ = __contains__ = _refuse
+    def __bool__(self) -> bool:
+        self._refuse()
+
+    def __eq__(self, _other: object) -> bool:
+        self._refuse()
+
+    def __hash__(self) -> int:
+        self._refuse()
+
+    __iter__ = __reversed__ = __len__ = __contains__ = _refuse
+    __lt__ = __le__ = __gt__ = __ge__ = __add__ = __radd__ = __or__ = __ror__ = _refuse
+    __repr__ = __format__ = __dir__ = __sizeof__ = __reduce_ex__ = __getstate__ = _refuse
+    __class__ = property(_refuse)  # `isinstance` and a class pattern ask for it
 
 
-@dataclass(frozen=True)
-class OneCopy(_Excerpt):
+class SomeFields(Excerpt):
+    """A dataclass, of which only the given fields may be read."""
+
+    def __init__(self, tripwire: Tripwire, **fields: object) -> None:
+        super().__init__(tripwire)
+        for name, value in fields.items():
+            setattr(self, name, value)
+
+    __dict__ = property(Excerpt._refuse)  # noqa: SLF001 - `vars` would show only the given fields
+
+
+# A mapping or a sequence pattern asks the object nothing unless its class is registered as one.
+
+
+@Mapping.register
+class OneCopy(Excerpt):
     """The copies of a store, of which only one may be read."""
 
-    key: SegmentId
-    copy: Copy | None
+    __slots__ = ("_copy", "_key")
+
+    def __init__(self, tripwire: Tripwire, key: SegmentId, copy: Copy | None) -> None:
+        super().__init__(tripwire)
+        self._key, self._copy = key, copy
 
     def get(self, key: SegmentId) -> Copy | None:
         """Return that copy, if the store has it."""
-        return self.copy if key == self.key else self._refuse()
+        return self._copy if key == self._key else self._refuse()
 
 
-@dataclass(frozen=True)
-class OneStore(_Excerpt):
-    """A store, of which only the disk and one copy may be read."""
+@Sequence.register
+class LastItem(Excerpt):
+    """A sequence that is not empty, of which only the last item may be read."""
 
-    disk: Disk
-    copies: OneCopy
+    __slots__ = ("_last",)
 
-
-@dataclass(frozen=True)
-class Latest(_Excerpt):
-    """The listings of a name, of which only the topic in the last may be read."""
-
-    topic: Topic
+    def __init__(self, tripwire: Tripwire, last: object) -> None:
+        super().__init__(tripwire)
+        self._last = last
 
     def __bool__(self) -> bool:
         return True
 
-    def __getitem__(self, index: object) -> "Latest":
-        return self if index == -1 else self._refuse()
+    def __getitem__(self, index: object) -> object:
+        return self._last if index == -1 else self._refuse()
 
 
-class WriteOnly(_Excerpt):
+@Mapping.register
+class WriteOnly(Excerpt):
     """A map that may be written, but not read."""
 
+    __slots__ = ()
+
     def set(self, _key: object, _value: object) -> "WriteOnly":
-        """Return the map with an entry, which makes no difference."""
-        return self
+        """Return another such map, so that `is` does not take the two for equal."""
+        return WriteOnly(self._tripwire)
+
+
+class LeftOut(Excerpt):
+    """Marks a field that a state does not have. The search compares states; no role sees this."""
+
+    __slots__ = ()
+
+    def __eq__(self, other: object) -> bool:
+        return self is other
+
+    def __hash__(self) -> int:
+        return 0

@@ -13,20 +13,20 @@ from malachi_model.checker.model.network.goals import Condition
 from malachi_model.checker.model.network.links import Arrival, link_name
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.checker.model.network.uncut.excerpts import (
-    Latest,
+    LastItem,
     OneCopy,
-    OneStore,
     ReadsMoreError,
+    SomeFields,
 )
 from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses
 from malachi_model.checker.model.network.uncut.rounds import Heard
 from malachi_model.checker.search.covering.node_sets import NodeSets
 from malachi_model.checker.search.covering.search import State
 from malachi_model.checker.search.covering.system import Bits, members
-from malachi_model.reference.target.values import Segment
+from malachi_model.reference.target.values import Segment, Topic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import SegmentId
+from malachi_model.spec.vocabulary import SegmentId, TopicName
 
 
 class Spot(NamedTuple):
@@ -58,6 +58,7 @@ class StateJudge:
         self._numbers: dict[Hashable, int] = {}
         self._cases_of_ghost = cache(self._find_cases)
         self._cases_of_facts = cache(self._make_cases)
+        self._cases_of_latest = cache(self._make_slim_cases)
         self._choices = cache(self._find_choices)
         self._faults_in = cache(self._find_faults)
         self._seen_as = cache(self._number_store)
@@ -97,18 +98,28 @@ class StateJudge:
         truth.stores = dict(zip(self._brokers, map(self._stores.__getitem__, stores), strict=True))
         try:
             invariants = self.ghosts.judges.invariants.of_segments
-            return any(each(truth, segment) is not None for each in invariants)
+            is_broken = any(each(truth, segment) is not None for each in invariants)
         except Exception as error:
             if self.ghosts.is_slim:
                 raise ReadsMoreError from error
             return True  # if a run gets here, its replay raises it again
+        self.system.tripwire.require_intact()
+        return is_broken
 
     def _find_cases(self, ghost: int) -> list[_Case]:
         facts = self.ghosts.values[ghost].facts
-        if self.ghosts.is_slim:
-            latest: Any = Map((name, Latest(it[-1].topic)) for name, it in facts.listings.items())
-            facts = replace(facts, listings=latest)
-        return self._cases_of_facts(facts)
+        if not self.ghosts.is_slim:
+            return self._cases_of_facts(facts)
+        latest = Map((name, history[-1].topic) for name, history in facts.listings.items())
+        return self._cases_of_latest(replace(facts, listings=Map()), latest)
+
+    def _make_slim_cases(self, facts: Facts, latest: Map[TopicName, Topic]) -> list[_Case]:
+        tripwire = self.system.tripwire
+        listings: Any = Map(
+            (name, LastItem(tripwire, SomeFields(tripwire, topic=topic)))
+            for name, topic in latest.items()
+        )
+        return self._make_cases(replace(facts, listings=listings))
 
     def _make_cases(self, facts: Facts) -> list[_Case]:
         truth = self.ghosts.judges.truth(facts)
@@ -119,13 +130,15 @@ class StateJudge:
 
     def _number_store(self, place: int, state: int, key: SegmentId) -> int:
         """Number a store by what the judges of one segment get to see of it."""
-        store = self.nodes[place].states[state].node
+        store = visible = self.nodes[place].states[state].node
         if self.ghosts.is_slim:
-            store = OneStore(store.disk, OneCopy(key, store.copies.get(key)))
-        if store not in self._numbers:
-            self._numbers[store] = len(self._stores)
+            tripwire, copy = self.system.tripwire, store.copies.get(key)
+            visible = store.disk, key, copy
+            store = SomeFields(tripwire, disk=store.disk, copies=OneCopy(tripwire, key, copy))
+        if visible not in self._numbers:
+            self._numbers[visible] = len(self._stores)
             self._stores.append(store)
-        return self._numbers[store]
+        return self._numbers[visible]
 
 
 class GoalFinder:

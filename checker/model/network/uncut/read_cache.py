@@ -5,37 +5,37 @@ values that it has got so far. So its calls form a decision tree, with the resul
 """
 
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, is_dataclass
 from itertools import count
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, Generic, TypeVar
 
-from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+from malachi_model.checker.model.network.uncut.excerpts import Excerpt, ReadsMoreError, Tripwire
 
 Result = TypeVar("Result")
 
 
-class StandIn:
+class StandIn(Excerpt):
     """Takes the place of a value. Its fields can be read during a call, and nothing else works."""
 
-    __slots__ = ("_cache", "_value", "serial")
+    __slots__ = ("_cache", "_serial", "_value")
 
     def __init__(self, value: object, cache: "ReadCache[Any]") -> None:
+        super().__init__(cache.tripwire)
         self._value, self._cache = value, cache
-        self.serial = next(cache.serials)
+        self._serial = next(cache.serials)
+        if not is_dataclass(value) or hasattr(value, "__len__") or hasattr(value, "__bool__"):
+            # It may be false, or fit a sequence pattern, and a stand-in never does.
+            cache.tripwire.is_tripped = True
 
     def __getattr__(self, name: str) -> object:
         reads = self._cache.reads
         if reads is None or name.startswith("_"):
             self._refuse()
-        reads[self.serial, name] = found = getattr(self._value, name)
+        reads[self._serial, name] = found = getattr(self._value, name)
         return found
 
-    def _refuse(self, *_: object) -> NoReturn:
-        self._cache.is_usable = False
-        raise ReadsMoreError
-
-    __eq__ = __hash__ = __repr__ = _refuse
-    __class__ = property(_refuse)  # `isinstance` and `match` ask for it
+    def __bool__(self) -> bool:
+        return True
 
 
 @dataclass(slots=True)
@@ -51,11 +51,15 @@ class ReadCache(Generic[Result]):
     """The results of one function. A key has all of its input that no stand-in has."""
 
     def __init__(self) -> None:
-        self.is_usable = True
-        """False once a stand-in was used in another way: compared, kept or sent, for example."""
+        self.tripwire = Tripwire()
         self.reads: dict[tuple[int, str], Hashable] | None = None
         self.serials = count()
         self._trees: dict[Hashable, Any] = {}
+
+    @property
+    def is_usable(self) -> bool:
+        """False once a stand-in was used in another way: compared, kept or sent, for example."""
+        return not self.tripwire.is_tripped
 
     def find(self, key: Hashable, values: Sequence[object]) -> Result | None:
         """Return the result of an earlier call that has read just what these values have too."""
@@ -73,12 +77,13 @@ class ReadCache(Generic[Result]):
         try:
             result = function()
         except ReadsMoreError:
-            self.is_usable = False
+            return None
         finally:
             self.reads = None
         if not self.is_usable:
             return None
-        places, branches = [each.serial for each in stand_ins], self._trees
+        places = [each._serial for each in stand_ins]  # noqa: SLF001 - a public name could hide a field
+        branches = self._trees
         for (serial, name), value in reads.items():
             if key not in branches:
                 branches[key] = _Fork(places.index(serial), name)

@@ -8,6 +8,7 @@ replies about a segment in any order. That no other run sends more is an assumpt
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import fields
 from functools import cache, partial
 from itertools import product
 from math import prod
@@ -40,6 +41,10 @@ MOST_STATES = 3_000
 MOST_TICKS = 500_000
 LONGEST_WALK = 16
 """The most ticks of a random walk."""
+FAMILIAR_FIELDS = frozenset(
+    {"settings", "joined", "views", "inventories", "closings", "spared", "membership", "transfers"}
+)
+"""The coordinator's fields that rounds were designed for. Another may carry more across ticks."""
 NEW_RANGES = {SplitRange: 2, MergeRanges: 1, CreateTopic: 1}
 
 
@@ -131,6 +136,8 @@ class FreeCoordinator:
         self.ticks = system.scope.free_ticks(name)
         self.crashed = crashed(system.scope.nodes[name])
         self.calls = self.ticked = 0
+        self.has_new_fields = False
+        """Whether a walk has ended in a state with more than the `FAMILIAR_FIELDS`."""
         self.arrivals: dict[Arrival, Bits] = {}
         """Each message that was ever sent to it, with its events."""
         segments = possible_segments(system.scope) if rounds.is_by_segment else []
@@ -150,32 +157,52 @@ class FreeCoordinator:
 
     def random_walk(self, sent: Bits, random: "Random") -> Walk:
         """Run the role from its first state, on some of the messages in a state of the search."""
+        self.watch()
         slots: dict[Hashable, list[Arrival]] = {}
         for arrival, events in self.arrivals.items():
             if not events & ~sent:
                 slots.setdefault(_slot_of(arrival), []).append(arrival)
-        # Some walks are steady, to outlast a grace period. In others, all changes at each tick.
-        unrest = random.choice((0, 0.2, 0.5))
-        usual = [random.choice(each) for each in slots.values()]
-        others = [random.choice(each) for each in slots.values()]
-        tick = random.choice(self.ticks)
-        events_in_order: list[Arrival | Fire] = []
-        for _ in range(random.choice((2, 4, LONGEST_WALK))):
-            heard = [each for each in usual if random.random() >= unrest]
-            heard += [each for each in others if random.random() < unrest]
-            random.shuffle(heard)
-            tick = random.choice(self.ticks) if random.random() < unrest else tick
-            events_in_order += [*heard, tick]
+        # In some walks, nodes never report, and only their replies arrive.
+        silence = random.choice((0, 0, 0.5))
+        audible = [
+            arrivals
+            for arrivals in slots.values()
+            if not isinstance(arrivals[0].message, Inventory) or random.random() >= silence
+        ]
+        usual = [random.choice(each) for each in audible]
+        others = [random.choice(each) for each in audible]
         node, sends = self.system.scope.nodes[self.name], []
-        for event in events_in_order:
+        for event in self._random_events(usual, others, random):
             try:
                 node, more = take_step(self.system.scope.wiring.roles, node, Offer(event, None))
             except Exception as error:
                 said = f"{type(error).__name__} in a random run of {self.name}"
                 raise UndecidedError(said) from error
+            self.require_nothing_durable(node)
             sends += [Arrival(self.name, to, message, is_repeated=True) for to, message in more]
-        self.require_nothing_durable(node)
+        self.has_new_fields |= not FAMILIAR_FIELDS.issuperset(each.name for each in fields(node))
         return Walk(self.name, (*usual, *others), tuple(sends))
+
+    def _random_events(
+        self, usual: Sequence[Arrival], others: Sequence[Arrival], random: "Random"
+    ) -> Iterator[Arrival | Fire | Restart]:
+        """Yield the events of a walk: messages in a random order, a tick, and so on."""
+        # Some walks are steady, to outlast a grace period. In others, all changes at each tick.
+        unrest = random.choice((0, 0.2, 0.5))
+        tick_changes = random.choice((unrest, unrest, 1))
+        tick = random.choice(self.ticks)
+        # A role may act on a restart only some ticks later, when a round has long ended.
+        if random.randrange(2):
+            yield Restart(self.name)
+        for _ in range(random.choice((2, 4, LONGEST_WALK))):
+            heard: list[Arrival | Restart] = [each for each in usual if random.random() >= unrest]
+            heard += [each for each in others if random.random() < unrest]
+            if random.random() < unrest / 4:
+                heard.append(Restart(self.name))
+            random.shuffle(heard)
+            yield from heard
+            tick = random.choice(self.ticks) if random.random() < tick_changes else tick
+            yield tick
 
     def require_nothing_durable(self, node: Node) -> None:
         """Raise UndecidedError unless a restart takes this state back to the first."""
@@ -322,9 +349,11 @@ class Share:
 
         A tick reads few fields of the inventories, so most rounds need not be played.
         """
-        if self.whole.rounds.repeats > 1 or not self._by_reads.is_usable:
+        if self.whole.rounds.repeats > 1 or self.whole.crashed.DURABLE:
             return []
         masked = [self._masked(each) for each in reports]
+        if not self._by_reads.is_usable:
+            return []
         shapes = tuple([each.shape for each in masked])
         lines = [line for each in masked for line in each.lines]
         results = []
@@ -387,6 +416,7 @@ class Share:
             return self._step(self.whole.crashed, Restart(self.whole.name))
         node, sends = self._informed(reports[:-1])
         node, sent = self._step(node, reports[-1])
+        self.whole.require_nothing_durable(node)  # it may restart before its next tick
         return node, sends | sent
 
     def _hear_all_replies(self, state: int, replies: Reports) -> Bits:

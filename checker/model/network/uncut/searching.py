@@ -48,6 +48,8 @@ _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 ENGINE = "covering"
 WALKS = 60
 """How many random walks of each free coordinator test its rounds."""
+WALKS_WITH_NEW_FIELDS = 1_000
+"""The same for a coordinator that remembers something new, and so may not work in rounds."""
 EARLY_AUDIT = 1_000
 """After so many states they also do so, so that a long search begins again early if it must."""
 MOST_TRIES = 8
@@ -125,6 +127,8 @@ class Attempt:
         self.replayer = Replayer(model, system, judges)
         self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
         self.notes: list[str] = []
+        self._walks: dict[str, int] = {}
+        """For each free coordinator, the number of random walks in the latest test of its rounds."""
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
         """For each goal, and for a breach, the ghosts at which a run to it was looked for."""
@@ -148,15 +152,16 @@ class Attempt:
         if None in self._tried:
             self._retry_more_exactly()
         self._audit_rounds(visited)
-        for name in self.system.free:
+        for name, walks in self._walks.items():
             self.notes.append(
-                f"{name} sends no more than in rounds, on a sample of {WALKS} random runs"
+                f"{name} sends no more than in rounds, on a sample of {walks:,} random runs"
             )
         if any(goal in self._tried for goal in self.unreached):
             self._retry_more_exactly()
         if self.method.is_slim:
             extent = "all their steps" if self.ghosts.audit() else "a sample of their steps"
             self.notes.append(f"the invariant checkers treat merged histories alike, on {extent}")
+        self.system.tripwire.require_intact()
         return self._judge_runs()
 
     def _runs_to(
@@ -214,8 +219,13 @@ class Attempt:
     def _audit_rounds(self, visited: Sequence[State]) -> None:
         """Raise unless random walks of the free coordinators send only what the search has sent."""
         random, missed = Random(0), list[Walk]()  # noqa: S311 - a sample
-        for coordinator in self.system.free.values():
-            for state in random.choices(visited, k=WALKS):
+        for name, coordinator in self.system.free.items():
+            self._walks[name] = 0
+            while self._walks[name] < (
+                WALKS_WITH_NEW_FIELDS if coordinator.has_new_fields else WALKS
+            ):
+                self._walks[name] += 1
+                state = random.choice(visited)
                 walk = coordinator.random_walk(state.sent, random)
                 if not walk.is_within(state.sent, self.system):
                     missed.append(walk)
