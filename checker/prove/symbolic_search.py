@@ -323,7 +323,7 @@ class RegionSearch(breadth_first.Search):
             self.judges,
             evaluation.SearchSize(len(self.rows), self.transitions, self.depth),
             engine=self.engine,
-            seconds=self.limits.seconds(),
+            limits=self.limits,
             stopped_by=self.stopped_by,
             trace=trace,
         )

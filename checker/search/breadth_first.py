@@ -173,7 +173,7 @@ class Search:
             self.judges,
             SearchSize(len(self.rows), self.transitions, self.depth, self.layers),
             engine=self.engine,
-            seconds=self.limits.seconds(),
+            limits=self.limits,
             stopped_by=self.stopped_by,
             trace=self.counterexample(),
         )

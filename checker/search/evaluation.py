@@ -1,6 +1,6 @@
 """Evaluates invariants, goals and limits, once for each combination of the values they read."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import pairwise
@@ -12,6 +12,7 @@ from malachi_model.checker.search.report import (
     GoalReport,
     GoalResult,
     LawReport,
+    Limits,
     Report,
     Trace,
     Verdict,
@@ -26,6 +27,7 @@ from malachi_model.checker.search.tables import (
     key_getter,
     key_of,
 )
+from malachi_model.checker.support.processes import REQUEST
 
 MOST_ASKED = 1 << 9
 """A limit on the work of counting the states that reach a goal.
@@ -232,18 +234,18 @@ def finish_and_report(
     tally: SearchSize,
     *,
     engine: str,
-    seconds: float,
+    limits: Limits,
     stopped_by: str | None,
     trace: Trace | None,
 ) -> Report:
     """Run the final checks of a search, such as its progress goals, and build its report."""
     model = tables.model
     is_searched = stopped_by is None and trace is None
-    findings = _run_final_checks(tables, whole=is_searched)
+    findings = _run_final_checks(tables, limits, whole=is_searched)
     if findings is None:
         stopped_by, findings = stopped_by or "memory", ()
     elif is_searched and len(findings) < len(progress_goals(model)):
-        stopped_by = "interrupt"
+        stopped_by = "interrupt" if REQUEST.is_made else "max_seconds"
     whole = stopped_by is None and trace is None
     report = Report(
         model=model.name,
@@ -251,16 +253,13 @@ def finish_and_report(
         states=tally.states,
         transitions=tally.transitions,
         depth=tally.depth,
-        seconds=seconds,
+        seconds=limits.seconds(),
         laws=(
             *_invariant_reports(tables, judges, whole=whole),
             *(each.law for each in findings),
             *_unfinished_progress_reports(model)[len(findings) :],
         ),
-        goals=tuple(
-            GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
-            for place, goal in enumerate(model.goals)
-        ),
+        goals=tuple(_goal_reports(model, judges)),
         dead_rules=tables.dead_rules() if whole else (),
         woken_rules=tables.unexpected_rules(),
         bounds=_bound_reports(model, judges, whole=whole),
@@ -274,6 +273,13 @@ def finish_and_report(
     return with_verdict(report)
 
 
+def _goal_reports(model: Model, judges: Evaluation) -> Iterator[GoalReport]:
+    for place, goal in enumerate(model.goals):
+        yield GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
+    for bound, name in model.needed_bounds.items():
+        yield GoalReport(name, judges.is_bound_hit(bound))
+
+
 def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
     return tuple(
         LawReport(name, goal.clause, goal.sentence, "unfinished")
@@ -281,7 +287,9 @@ def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
     )
 
 
-def _run_final_checks(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
+def _run_final_checks(
+    tables: Tables, limits: Limits, *, whole: bool
+) -> tuple[GoalResult, ...] | None:
     """Repeat a sample of the rule calls, and check the progress goals after a `whole` search.
 
     Returns the results for those goals, or None if memory runs out.
@@ -292,7 +300,7 @@ def _run_final_checks(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] 
             return ()
         from malachi_model.checker.search.progress import check_progress  # noqa: PLC0415 - numpy is slow to import
 
-        return check_progress(tables.model, tables)
+        return check_progress(tables.model, tables, limits)
     except MemoryError:
         return None
 

@@ -234,7 +234,7 @@ def _run_compiled(
             run.judges,
             SearchSize(run.states, run.transitions, run.depth, [sum(each) for each in run.bounds]),
             engine=run.engine,
-            seconds=run.limits.seconds(),
+            limits=run.limits,
             stopped_by=run.stopped_by,
             trace=counterexample_of(run),
         )

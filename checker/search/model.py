@@ -295,3 +295,5 @@ class Model:
     """
     most_states: int | None = None
     """After so many states a search gives up, whatever limits its caller has."""
+    needed_bounds: Mapping[str, str] = field(default_factory=dict)
+    """The bounds that some state has to hit, each with the name of the goal that this counts as."""

@@ -7,7 +7,8 @@ vectorised over all edges.
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -16,7 +17,15 @@ import numpy.typing as npt
 
 from malachi_model.checker.search import traces
 from malachi_model.checker.search.model import Accepting, Model, ProgressGoal
-from malachi_model.checker.search.report import STUCK, GoalResult, LawReport, Trace, progress_goals
+from malachi_model.checker.search.report import (
+    STUCK,
+    GoalResult,
+    LawReport,
+    Limits,
+    OutOfTimeError,
+    Trace,
+    progress_goals,
+)
 from malachi_model.checker.search.state_graph import (
     Edge,
     StateGraph,
@@ -59,7 +68,13 @@ class PathTree(NamedTuple):
 class EdgeArrays:
     """The edges of a graph as NumPy arrays, sorted by source state."""
 
-    def __init__(self, starts: "array[int]", targets: "array[int]") -> None:
+    def __init__(
+        self,
+        starts: "array[int]",
+        targets: "array[int]",
+        require_time: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._require_time = require_time
         self.starts, self.targets = _copy_to_numpy(starts), _copy_to_numpy(targets)
         self._compact = starts, targets
         self.states = len(starts) - 1
@@ -74,6 +89,7 @@ class EdgeArrays:
         reach = _bool_array(goals)
         front = np.flatnonzero(reach)
         while front.size:
+            self._require_time()
             sources = self.sources[order[_outgoing_edges(first, front)]]
             front = np.unique(sources[~reach[sources]])
             reach[front] = True
@@ -92,6 +108,7 @@ class EdgeArrays:
         ways = PathTree(np.full(self.states, -1), np.full(self.states, NEVER))
         edges, distance = np.zeros(0, np.int64), int(far.min(initial=0))
         while edges.size or distance <= far.max(initial=-1):
+            self._require_time()
             own = begins[slice(*np.searchsorted(far, (distance, distance + 1)))]
             own = own[ways.edge[own] == NEVER]
             ways.edge[own] = BEGINS
@@ -113,7 +130,8 @@ class EdgeArrays:
         """
         inside = _bool_array(region)
         core = self._trim_acyclic(inside)
-        found = _copy_to_numpy(components(*self._compact, bytearray(core.tobytes())))
+        flags = bytearray(core.tobytes())
+        found = _copy_to_numpy(components(*self._compact, flags, self._require_time))
         alone = np.flatnonzero(inside & ~core)
         found[alone] = np.arange(alone.size) + (found.max(initial=-1) + 1)
         return found
@@ -123,6 +141,7 @@ class EdgeArrays:
         core = inside.copy()
         edges = np.flatnonzero(self.is_move & core[self.sources] & core[self.targets])
         for _ in range(MOST_ROUNDS):
+            self._require_time()
             kept = np.zeros(self.states, np.bool_)
             kept[self.targets[edges]] = True
             lead = np.zeros(self.states, np.bool_)
@@ -148,6 +167,7 @@ class EdgeArrays:
         is_asked = self.is_move & (component[self.sources] >= 0)
         fair = np.ones(count, np.bool_)
         for each in sorted(fair_steps):
+            self._require_time()
             edges = np.flatnonzero(is_asked & (step == each))
             sources = self.sources[edges]
             enabled = np.bincount(component[np.unique(sources)], minlength=count)
@@ -214,7 +234,7 @@ class FairRuns:
         on.
         """
         graph = self._graph
-        edges = EdgeArrays(graph.starts, graph.targets)
+        edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
         ways = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
         component = edges.components(avoiding if ways is None else ways.reached_flags())
         entry = nearest_fair_state(
@@ -298,20 +318,23 @@ LOST = "From here no way leads to it any more."
 RESTS = "No step is forced to happen here, so the cluster may stay in this state for ever."
 
 
-def check_progress(model: Model, searched: Tables | None = None) -> tuple[GoalResult, ...]:
+def check_progress(
+    model: Model, searched: Tables | None = None, limits: Limits | None = None
+) -> tuple[GoalResult, ...]:
     """Check a model's progress goals in their declared order, and then check for dead ends.
 
     The model's invariants must hold, because the whole graph is walked. If `searched` has the
     tables of a complete search, no rule is run again. Raises ModelError if the model breaks its
     contract, and InternalError if the rules do not confirm a trace. An interrupt ends the check
-    early, and the goals that are left have no result.
+    early, and so does the time limit of that search. The goals that are left have no result.
     """
-    graph = build_graph(model) if searched is None else graph_from_tables(searched)
     results = []
-    for name, goal in progress_goals(model):
-        if REQUEST.is_made or not graph.is_whole:
-            break
-        results.append(_check_goal(graph, name, goal))
+    with suppress(OutOfTimeError):
+        graph = build_graph(model) if searched is None else graph_from_tables(searched, limits)
+        for name, goal in progress_goals(model):
+            if REQUEST.is_made or not graph.is_whole:
+                break
+            results.append(_check_goal(graph, name, goal))
     return tuple(results)
 
 
@@ -365,7 +388,8 @@ def _unreachable_trace(
     graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
     """Return a trace to a state that must be able to reach the goal but cannot, or None."""
-    can = EdgeArrays(graph.starts, graph.targets).reach_flags(_goal_flags(graph, goal))
+    edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
+    can = edges.reach_flags(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can):
         if not is_possible and (owed is None or owed[state]):
             trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)

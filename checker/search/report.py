@@ -14,6 +14,8 @@ from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.processes import REQUEST
 
 Verdict = Literal["holds", "broken", "unfinished"]
+SAMPLED_COORDINATOR = "the coordinator"
+"""In `Report.sampled`: only random runs show that the search covers all that a coordinator does."""
 
 
 def _pickle_as_shared(value: Any) -> tuple[object, ...]:  # noqa: ANN401 - any frozen dataclass
@@ -158,6 +160,15 @@ class Report:
     """Whether `stopped_by` names something in the model, so that a new search would end alike."""
     notes: tuple[str, ...] = ()
     """What a reduced search has assumed or sampled, and how it has checked that."""
+    sampled: tuple[str, ...] = ()
+    """The parts of the model that were only sampled, such as `the coordinator`."""
+
+    @property
+    def caveat(self) -> str:
+        """What has to follow the verdict `holds` if a part was only sampled; otherwise empty."""
+        if self.verdict != "holds" or not self.sampled:
+            return ""
+        return f"; only sampled: {' and '.join(self.sampled)}"
 
     @property
     def but_for(self) -> tuple[str, ...]:
@@ -250,6 +261,10 @@ def making_lasting_objects() -> Iterator[None]:
         gc.unfreeze()
 
 
+class OutOfTimeError(Exception):
+    """The time limit of a search has passed, during work that has no partial result."""
+
+
 @dataclass(slots=True)
 class Limits:
     """The limits at which a search stops unfinished, and the callback for its progress."""
@@ -272,11 +287,19 @@ class Limits:
             return "interrupt"
         if self.max_states is not None and states > self.max_states:
             return "max_states"
-        if self.max_seconds is not None and self.seconds() > self.max_seconds:
+        if self._is_out_of_time():
             return "max_seconds"
         if self.memory is not None and resident_bytes() > self.memory:
             return "memory"
         return None
+
+    def require_time(self) -> None:
+        """Raise OutOfTimeError if the time limit has passed."""
+        if self._is_out_of_time():
+            raise OutOfTimeError
+
+    def _is_out_of_time(self) -> bool:
+        return self.max_seconds is not None and self.seconds() > self.max_seconds
 
     def report_progress(self, say: Callable[[float], Progress]) -> None:
         """Report progress if a report is due. `say` builds it from the seconds elapsed."""

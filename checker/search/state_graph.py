@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
-from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.search.report import STATES_BETWEEN_LOOKS, Limits, collector_paused
 from malachi_model.checker.search.tables import Entries, Entry, Row, StateTest, Successors, Tables
 from malachi_model.checker.support.processes import REQUEST, StopFlag
 
@@ -24,8 +24,10 @@ class Edge(NamedTuple):
 class StateGraph:
     """A model's state graph, with the states numbered in breadth-first order."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: Tables, limits: Limits | None = None) -> None:
         self.tables = tables
+        self.require_time = (limits or Limits()).require_time
+        """Raises OutOfTimeError after the time limit. Each long loop over the graph calls it."""
         self.rows: list[Row] = [tables.initial]
         self.parents = array("q", [-1])
         """For each state, the edge that first led to it; -1 for the initial state."""
@@ -71,7 +73,11 @@ class StateGraph:
 
         `reads` names the state variables that the predicate takes. `who` is its name in errors.
         """
-        return bytearray(map(StateTest(self.tables, who, question, reads).holds_in, self.rows))
+        holds_in, flags = StateTest(self.tables, who, question, reads).holds_in, bytearray()
+        for start in range(0, len(self.rows), STATES_BETWEEN_LOOKS):
+            self.require_time()
+            flags.extend(map(holds_in, self.rows[start : start + STATES_BETWEEN_LOOKS]))
+        return flags
 
 
 def build_graph(
@@ -83,15 +89,17 @@ def build_graph(
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
-    return _expand_all(_Builder(tables, tables.new_step_cache(), StopFlag()), max_states, max_depth)
+    builder = _Builder(StateGraph(tables), tables.new_step_cache(), StopFlag())
+    return _expand_all(builder, max_states, max_depth)
 
 
-def graph_from_tables(tables: Tables) -> StateGraph:
+def graph_from_tables(tables: Tables, limits: Limits | None = None) -> StateGraph:
     """Build a model's state graph from the cached results of a complete search.
 
-    No rule is run again. Ends early, with `is_whole` false, if the command is interrupted.
+    No rule is run again. Ends early, with `is_whole` false, if the command is interrupted. Raises
+    OutOfTimeError if the time of `limits` runs out.
     """
-    builder = _Builder(tables, tables.filled_step_cache(), REQUEST)
+    builder = _Builder(StateGraph(tables, limits), tables.filled_step_cache(), REQUEST)
     return _expand_all(builder, None, None)
 
 
@@ -113,16 +121,16 @@ def _expand_all(recorder: "_Builder", max_states: int | None, max_depth: int | N
 
 
 class _Builder:
-    def __init__(self, tables: Tables, successors: Successors[Entry], stop: StopFlag) -> None:
+    def __init__(self, graph: StateGraph, successors: Successors[Entry], stop: StopFlag) -> None:
         self._stop = stop
-        self.graph = StateGraph(tables)
+        self.graph = graph
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
         """For each of the deepest states: the outcomes in its parent, and the step from there.
 
         The parent's outcomes are reused for those steps whose inputs did not change.
         """
-        self._index = {tables.initial: 0}
+        self._index = {graph.tables.initial: 0}
 
     def expand_layer(self) -> None:
         """Record the outgoing edges of each state in the last layer."""
@@ -131,6 +139,8 @@ class _Builder:
             if self._stop.is_made:
                 self.graph.is_whole, self.frontier = False, []
                 return
+            if state % STATES_BETWEEN_LOOKS == 0:
+                self.graph.require_time()
             self._expand(state, self._successors.outcomes_in(self.graph.rows[state], before, moved))
 
     def _expand(self, state: int, entries: Entries) -> None:
@@ -154,19 +164,31 @@ class _Builder:
         graph.starts.append(len(graph.targets))
 
 
-def components(starts: Sequence[int], targets: Sequence[int], region: bytearray) -> "array[int]":
+def components(
+    starts: Sequence[int],
+    targets: Sequence[int],
+    region: bytearray,
+    require_time: Callable[[], None] = lambda: None,
+) -> "array[int]":
     """Return the number of each node's strongly connected component, or -1 outside the region.
 
     The edges of node `n` are `targets[starts[n]:starts[n + 1]]`; edges that leave the region are
     ignored. An edge between components leads to the one with the lower number.
     """
-    return _Tarjan(starts, targets, region).run()
+    return _Tarjan(starts, targets, region, require_time).run()
 
 
 class _Tarjan:
     """Tarjan's algorithm for strongly connected components, with an explicit stack."""
 
-    def __init__(self, starts: Sequence[int], targets: Sequence[int], region: bytearray) -> None:
+    def __init__(
+        self,
+        starts: Sequence[int],
+        targets: Sequence[int],
+        region: bytearray,
+        require_time: Callable[[], None],
+    ) -> None:
+        self._require_time = require_time
         self._starts, self._targets, self._region = starts, targets, region
         self._component = array("q", [-1]) * len(region)
         self._low = array("q", [0]) * len(region)
@@ -208,6 +230,8 @@ class _Tarjan:
     def _discover(self, node: int) -> int:
         """Give a node the next visit number, push it on the stack, and return that number."""
         self._sight += 1
+        if self._sight % STATES_BETWEEN_LOOKS == 0:
+            self._require_time()
         self._low[node] = self._sight
         self._open.append(node)
         return self._sight

@@ -1,12 +1,14 @@
 """In a scope of one's own, what did not happen is no pass."""
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.scopes import idle_faults
 from malachi_model.checker.support.exits import Exit
 
 NETWORK = "[mine.network]\nbrokers = 1\nreplicas = 1\n"
@@ -33,6 +35,10 @@ MISSED = {
     "to produce a": PRODUCE + 'lost = ["f1 -> b1"]',
     "create t": PRODUCE + 'first = ["p0 asks f1 to create t"]',
     "t/r0/s5 damaged": PRODUCE + 'faults = ["f1 restarts", "b1 finds t/r0/s5 damaged"]',
+    "v1 -> f1: Append": PRODUCE + 'lost = ["v1 -> f1: Append"]',
+    "* -> *: Response": PRODUCE + 'lost = ["* -> *: Response"]',
+    "b1 ticks": 'first = ["b1 dies"]\nticks = ["v1 ticks", "b1 ticks"]',
+    "needs one": 'ticks = ["v1 ticks"]\nmust_succeed = true',
     "Fence": PRODUCE + 'first = ["p0 asks f1 to produce a; lost: f1 -> b1: Fence"]',
 }
 
@@ -54,6 +60,109 @@ def test_a_missed_goal_is_undecided_and_named_in_each_format(words, capsys, monk
     (scope,) = json.loads(capsys.readouterr().out)["scopes"]
     assert scope["verdict"] == "undetermined"
     assert [words in goal["name"] for goal in scope["goals"] if not goal["reached"]] == [True]
+
+
+THREE_BROKERS = f'[mine.network]\nfirst = ["p0 asks f1 to produce a"]\n{PRODUCE}'
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "kind", ["", "repeats = true\nmost_segments = 1\n"], ids=["plain", "uncut"]
+)
+@pytest.mark.parametrize(
+    ("patterns", "verdict"),
+    [
+        (["b3 -> b1: Replicate"], "holds"),
+        (["* -> b1", "b3 -> b1"], "holds"),
+        (["b1 -> b3: Replicate"], "undecided"),
+        (["b3 -> b1", "b2 -> b1"], "undecided"),
+        (["* -> b1", "b1 -> b3"], "undecided"),  # b1 never hears anything that it could answer
+    ],
+)
+def test_each_pattern_of_lost_has_to_match_a_message_of_some_run(kind, patterns, verdict):
+    result = check(written(f"{THREE_BROKERS}{kind}lost = {json.dumps(patterns)}"))
+
+    assert result.verdict == verdict
+    assert (patterns[-1] in str(result)) == (verdict == "undecided")
+
+
+def test_a_lost_message_may_be_one_that_the_first_lines_have_left_in_flight():
+    late = 'first = ["p0 asks f1 to roll t/r0; late: f1 -> v1"]\ngoals.stuck = ["p0.1 waits"]\n'
+    other = 'frontends = 2\nrequests = ["p1 asks f2 to produce a"]\n'
+
+    assert check(written(f'{NETWORK}{late}{other}lost = ["f1 -> v1"]'))
+
+
+@pytest.mark.slow
+def test_samples_in_which_liveness_is_never_required_leave_a_scope_undecided(capsys):
+    file = written(
+        "[mine.network]\nrepeats = true\nmost_segments = 1\nservice_samples = 2\n"
+        'first = ["p0 asks f1 to produce a", "b1 loses its disk", "b2 loses its disk"]\n'
+        'requests = ["p1 asks f1 to describe t"]'
+    )
+
+    assert run(["check", file]) == Exit.UNDETERMINED
+    assert "service_samples" in capsys.readouterr().err
+    assert check(file).verdict == "undecided"
+
+
+@pytest.mark.parametrize("setting", ["requests", "first"])
+@pytest.mark.parametrize(
+    "words",
+    [
+        "produce a up to 2",
+        "produce a from 0:1",
+        "produce a t/r0",
+        "produce a and b",
+        "produce a, b",
+        "produce 2 records",
+        "produce a lost: b1 -> f1",
+        "produce a; b",
+        "bind t to keep,",
+    ],
+)
+def test_a_word_of_another_line_is_not_taken_for_a_name(setting, words):
+    with pytest.raises(ValueError, match=rf"mine\.toml:\d.*{words}"):
+        check(written(f'{NETWORK}{setting} = ["p1 asks f1 to {words}"]'))
+
+
+def test_only_a_line_of_first_can_lose_messages():
+    with pytest.raises(ValueError, match="only a line of `first`"):
+        check(written(NETWORK + 'requests = ["p1 asks f1 to produce a; lost: b1 -> f1"]'))
+
+
+def test_a_key_may_have_any_other_name():
+    assert check(written(NETWORK + 'requests = ["p1 asks f1 to produce user:7 order-1 42"]'))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{NETWORK}{PRODUCE}repeats = true\nmust_succeed = true",
+        '[mine.network]\nlike = "target-service"\nrepeats = true',
+        '[mine.network]\nlike = "target-repeats"\nmust_succeed = true',
+    ],
+)
+def test_duplicates_that_all_have_to_arrive_are_refused(text):
+    with pytest.raises(ValueError, match=r"mine\.toml:\d.*has no end"):
+        check(written(text))
+
+
+@pytest.mark.slow
+def test_the_time_limit_also_stops_the_searches_that_confirm_a_fault(monkeypatch, capsys):
+    clock, search = time.perf_counter, idle_faults.search
+
+    def slow_search(model, **options):
+        report = search(model, **options)
+        monkeypatch.setattr(time, "perf_counter", lambda: clock() + 3600)
+        return report
+
+    monkeypatch.setattr(idle_faults, "search", slow_search)
+    file = written('[mine.world]\nbatches = [[1], []]\nfaults = 1\nkinds = ["loss"]')
+
+    assert run(["check", file, "--max-seconds", "600", "--format", "json"]) == Exit.UNFINISHED
+    (scope,) = json.loads(capsys.readouterr().out)["scopes"]
+    assert (scope["stopped_by"], scope["seconds"] > 3600) == ("max_seconds", True)
 
 
 def test_a_goal_can_expect_a_refusal():

@@ -11,6 +11,7 @@ import pytest
 
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.search import progress
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Accepting, Model, Outcome, ProgressGoal, Step
 from malachi_model.checker.search.progress import check_progress
@@ -42,12 +43,31 @@ def test_what_is_lost_only_so_often_arrives_at_last(losses: int) -> None:
     assert verdicts(report) == {"the_letter_arrives": "holds", "no_dead_end": "holds"}
 
 
+@pytest.mark.parametrize("late_step", ["graph_from_tables", "_check_goal", "FairRuns"])
+def test_the_time_limit_stops_the_check_of_progress_and_its_time_is_reported(
+    monkeypatch, late_step
+):
+    original, clock = getattr(progress, late_step), time.perf_counter
+
+    def after_an_hour(*given):
+        monkeypatch.setattr(time, "perf_counter", lambda: clock() + 3600)
+        return original(*given)
+
+    monkeypatch.setattr(progress, late_step, after_an_hour)
+
+    report = search(relay(1), max_seconds=600)
+
+    assert (report.verdict, report.stopped_by) == ("unfinished", "max_seconds")
+    assert set(verdicts(report).values()) == {"unfinished"}
+    assert report.seconds > 3600
+
+
 def test_an_interrupt_after_the_search_stops_the_graph_and_judges_no_goal(monkeypatch):
     graphs = []
 
-    def interrupted(tables):
+    def interrupted(tables, limits):
         monkeypatch.setattr(REQUEST, "is_made", True)
-        graphs.append(graph_from_tables(tables))
+        graphs.append(graph_from_tables(tables, limits))
         return graphs[-1]
 
     monkeypatch.setattr("malachi_model.checker.search.progress.graph_from_tables", interrupted)

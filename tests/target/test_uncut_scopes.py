@@ -1,6 +1,9 @@
 """The covering search on the target's roles: what it reaches, finds, and refuses to decide."""
 
+import copy
 import json
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 from itertools import combinations, product
 from typing import get_args
@@ -26,7 +29,14 @@ from malachi_model.checker.model.network.scope_runs import (
     run_of,
 )
 from malachi_model.checker.model.network.uncut import phases
-from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
+from malachi_model.checker.model.network.uncut.excerpts import (
+    LastItem,
+    OneCopy,
+    ReadsMoreError,
+    SomeFields,
+    WriteOnly,
+)
+from malachi_model.checker.model.network.uncut.read_cache import ReadCache, StandIn
 from malachi_model.checker.model.network.uncut.rounds import Share
 from malachi_model.checker.model.network.uncut.searching import Attempt, Method
 from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
@@ -42,16 +52,18 @@ from malachi_model.checker.search.traces import confirm_moves
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import coordinator, frontend, store
-from malachi_model.reference.target.events import Tick
+from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.messages import (
     Absent,
     CopyReport,
     Fence,
+    Fenced,
     Health,
     Inventory,
     Locate,
     Operation,
     Produce,
+    RecordSeal,
     Response,
     Send,
     Status,
@@ -252,6 +264,65 @@ def test_a_coordinator_that_rounds_do_not_explain_is_undecided():
     assert (report.verdict, "rounds" in report.stopped_by) == ("unfinished", True)
 
 
+ONE_HEAD = uncut(PRODUCE, brokers=3, frontends=1, coordinators=1, most_segments=1)
+
+
+@pytest.mark.parametrize("delay", [2, 3])
+def test_a_mistake_at_a_later_tick_after_a_restart_is_found(delay):
+    def resuming(node, event):
+        """Seal at the end of any fenced copy, some ticks after a restart."""
+        count = 1 if isinstance(event, Start) else getattr(node, "count", 0)
+        after, sends = coordinator.step(node, event)
+        if isinstance(event, Tick) and count == delay:
+            for inventory in node.inventories.values():
+                for key, line in inventory.copies.items():
+                    if line.status is Status.FENCED:
+                        sends += (Send("v1", RecordSeal(None, key, line.end, line.size)),)
+        if isinstance(event, Tick) and 0 < count <= delay:
+            count += 1
+        return with_count(_CountingCoordinator, after, count), sends
+
+    report = searched(ONE_HEAD, coordinator=resuming)
+
+    assert report.trace.law.name == "no_acknowledged_record_lies_above_a_seal"
+    assert any("c1 restarts" in move.label for move in report.trace.moves)
+
+
+@dataclass(frozen=True)
+class _ResentfulCoordinator(coordinator.Coordinator):
+    down: frozenset = frozenset()
+
+
+def test_a_coordinator_whose_suspicions_add_up_does_not_pass():
+    def resentful(node, event):
+        """Seal without the brokers that were suspected since their last report."""
+        down, fenced = getattr(node, "down", frozenset()), message_of(event)
+        after, sends = coordinator.step(node, event)
+        if isinstance(event, Tick):
+            down = (down | event.suspects).difference(node.inventories)
+        is_awaited = isinstance(fenced, Fenced) and fenced.segment_id in node.closings
+        if is_awaited and len(down - {fenced.disk.broker}) == 2:
+            sends = (Send("v1", RecordSeal(None, fenced.segment_id, fenced.end, fenced.size)),)
+        values = {it.name: getattr(after, it.name) for it in fields(after)}
+        return _ResentfulCoordinator(**values | {"down": down}), sends
+
+    report = searched(ONE_HEAD, coordinator=resentful)
+
+    assert (report.verdict, "rounds" in report.stopped_by) == ("unfinished", True)
+
+
+def test_the_verdict_says_that_the_coordinator_is_only_sampled(capsys, tmp_path):
+    name, caveat = "target-expiring-read-crash", "; only sampled: the coordinator"
+
+    assert (
+        run(["check", name, "target-empty-roll-restart", "--markdown", str(tmp_path / "md")]) == 0
+    )
+    lines = capsys.readouterr().out.splitlines()
+    assert [line.split(":")[0] for line in lines if caveat in line] == [name, "holds"]
+    assert f"{caveat} in 1 scope" in (tmp_path / "md").read_text()
+    assert caveat in str(check(name))
+
+
 def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
     def sent_and_ticks():
         made = attempt(uncut(PRODUCE, coordinators=1, most_segments=1), Method())
@@ -292,12 +363,36 @@ def test_a_coordinator_may_use_the_lines_of_an_inventory_in_any_way(is_special):
     assert searched(WATCHED, coordinator=hasty).trace.law.name == "no_acknowledged_record_is_lost"
 
 
-def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them():
+def view_by_match(views):
+    match views:
+        case {"t": view}:
+            return view
+    return None
+
+
+def view_unless_it_raises(views):
+    with suppress(Exception):
+        return views["t"]
+    return None
+
+
+@pytest.mark.parametrize(
+    "view_in",
+    [
+        lambda views: views.get("t"),
+        view_by_match,
+        view_unless_it_raises,
+        lambda views: views.get("t") if isinstance(views, Map) else None,
+        lambda views: views.get("t") if "Topic" in repr(views) else None,
+    ],
+    ids=["get", "match", "caught", "class", "repr"],
+)
+def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them(view_in):
     def stale(node, event):
         operation = getattr(message_of(event), "operation", None)
         after, sends = frontend.step(node, event)
-        if operation and not isinstance(operation, Produce) and "t" in node.views:
-            return frontend.use_view(after, after.jobs[event.message.request], node.views["t"])
+        if operation and not isinstance(operation, Produce) and (view := view_in(node.views)):
+            return frontend.use_view(after, after.jobs[event.message.request], view)
         return after, sends
 
     asked = PRODUCE, "p1 asks f2 to delete t", "p1 asks f1 to describe t"
@@ -305,6 +400,43 @@ def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them()
     trace = searched(uncut(*asked, brokers=1), frontend=stale).trace
 
     assert trace.law.name == "an_answer_was_true_during_its_request"
+
+
+def matches_a_pattern(value):
+    match value:
+        case {"t": _} | [_, _] | Map():
+            return True
+    return False
+
+
+USES = {
+    "match": matches_a_pattern,
+    "equal": lambda value: value == Map(),
+    "unequal": lambda value: Map() != value,
+    "order": lambda value: value < 1,
+    "class": lambda value: isinstance(value, Mapping),
+    "format": lambda value: f"{value}",
+    "attribute": lambda value: getattr(value, "_other", None),
+    "member": lambda value: "t" in value,
+    **{use.__name__: use for use in (hash, repr, str, len, list, dict, vars, dir, copy.copy)},
+}
+
+
+@pytest.mark.parametrize("use", USES)
+def test_a_stand_in_refuses_each_use_that_it_cannot_answer_and_remembers_that(use):
+    cache = ReadCache()
+    wire = cache.tripwire
+    for stand_in in (
+        WriteOnly(wire),
+        OneCopy(wire, "key", None),
+        LastItem(wire, 1),
+        SomeFields(wire, disk=1),
+        StandIn(FENCED, cache),
+    ):
+        wire.is_tripped = False
+        with pytest.raises(ReadsMoreError):
+            USES[use](stand_in)
+        assert wire.is_tripped
 
 
 # Judges that see more.

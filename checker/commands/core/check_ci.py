@@ -154,7 +154,8 @@ def markdown_summary(results: Results) -> Iterator[str]:
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
-    yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}."
+    caveat = check_report.sampled_phrase(searched)
+    yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}{caveat}."
     laws = {name for _, report in searched for name in check_report.applied_invariants(report)}
     yield f"{counted(len(laws), 'invariant')} applied."
     if edits:

@@ -1,5 +1,6 @@
 """Formats the results of searches as text and as JSON."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from textwrap import shorten
@@ -91,6 +92,15 @@ def why_undetermined(report: Report) -> str | None:
 def verdict_of(report: Report) -> str:
     """Return the verdict of a search; `undetermined` if it has not shown what it had to."""
     return report.verdict if why_undetermined(report) is None else "undetermined"
+
+
+def sampled_phrase(searched: "Searched") -> str:
+    """Return what has to follow the verdict of a check: which parts its searches only sampled."""
+    if len(searched) == 1:
+        return searched[0][1].caveat
+    counts = Counter(part for _, report in searched if report.caveat for part in report.sampled)
+    parts = [f"{part} in {counted(count, 'scope')}" for part, count in counts.items()]
+    return f"; only sampled: {' and '.join(parts)}" if parts else ""
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
@@ -208,6 +218,8 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         content["holes"] = dict(report.known)
     if report.notes:
         content["notes"] = list(report.notes)
+    if report.sampled:
+        content["sampled"] = list(report.sampled)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:
@@ -483,7 +495,7 @@ def table_rows(searched: Searched) -> Iterator[str]:
         laws = laws if report.trace is None else report.trace.law.name
         word = display_verdict(scope, report)
         named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
-        yield f"{named}{size}  {format_duration(report):>7}  {word}: {laws}"
+        yield f"{named}{size}  {format_duration(report):>7}  {word}: {laws}{report.caveat}"
 
 
 def format_duration(report: Report) -> str:
@@ -503,7 +515,7 @@ def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
     yield (
         f"{scope.name}: {display_verdict(scope, report)}, "
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
-        f"depth {report.depth}{mode}, {format_duration(report)}"
+        f"depth {report.depth}{mode}, {format_duration(report)}{report.caveat}"
     )
     yield from (wrap_sentence(each, "  ") for each in change_messages(scope, report))
     if report.stopped_by is not None:

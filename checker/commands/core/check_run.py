@@ -38,7 +38,14 @@ from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
+from malachi_model.checker.search.report import (
+    Limits,
+    OutOfTimeError,
+    Progress,
+    ProgressFun,
+    Report,
+    Trace,
+)
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
 from malachi_model.checker.support.checkouts import CHECKED
@@ -516,7 +523,7 @@ class CheckRun(CheckState):
                 naming.rules_of(scope.name),
             )
         if scope.confirm is not None and report.verdict == "holds":
-            scope.confirm()
+            report = self.confirmed(scope.confirm, report)
         self.reports.append((scope, report))
         self.save_counterexamples(scope, report)
         if scope.name not in self.ahead and scope.size and not scope.is_moderate:
@@ -527,6 +534,16 @@ class CheckRun(CheckState):
             complain(f"interrupted in {scope.name}")
             return False
         return True
+
+    def confirmed(self, confirm: Callable[[Limits], None], report: Report) -> Report:
+        """Run the searches that confirm a scope's faults, in the time that its own has left."""
+        limits = Limits(max_seconds=self.max_seconds)
+        limits.started -= 0 if report.is_cached else report.seconds
+        try:
+            confirm(limits)
+        except OutOfTimeError:
+            report = replace(report, verdict="unfinished", stopped_by="max_seconds")
+        return replace(report, seconds=limits.seconds())
 
     def conclude_scope(self, scope: Scope, report: Report) -> None:
         """Add a scope's exit code to the check, and print its result if that is due."""

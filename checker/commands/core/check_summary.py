@@ -9,6 +9,7 @@ from malachi_model.checker.model.findings.holes import CAUSES, Hole
 from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.report.failures import MOST
+from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.laws import harm, producing
 
@@ -61,6 +62,8 @@ def passed_lines(
         meaning = "A scope is a small cluster with a few requests and faults."
         yield f"Searched: every state of {scopes}. {meaning}"
         yield from (f"  {line}" for line in protocol_lines(searched, expected))
+    if count := sum(SAMPLED_COORDINATOR in report.sampled for _, report in searched):
+        yield f"  In {count} of these scopes, what the coordinator can do is only sampled."
     yield from sampled
     if has_target_defects or (expected and expected.defects.caught):
         yield "Self-test: the check caught every bug that we injected on purpose to test it."

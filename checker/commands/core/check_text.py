@@ -132,7 +132,8 @@ def _totals_line(run: CheckState) -> str:
     word = run.display_verdict + (
         holes_phrase(run.reports, run.expected) if run.display_verdict == "holds" else ""
     )
-    return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}"
+    caveat = "" if run.display_verdict == "broken" else check_report.sampled_phrase(run.reports)
+    return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}{caveat}"
 
 
 def _branch_lines(untaken: Sequence[Probe] | None) -> Iterator[str]:

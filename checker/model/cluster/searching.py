@@ -188,7 +188,7 @@ class ClusterSearch:
             self.judges,
             tally,
             engine="cluster",
-            seconds=self.limits.seconds(),
+            limits=self.limits,
             stopped_by=self.stopped_by,
             trace=trace,
         )

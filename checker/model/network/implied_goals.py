@@ -6,7 +6,7 @@ A scope with a recorded size needs none, because that shows when a part of it st
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from malachi_model.checker.model.network.actions import Ask, Deliver, Drop, MessageId
+from malachi_model.checker.model.network.actions import Ask, Deliver, Drop, Fire, MessageId
 from malachi_model.checker.model.network.bounds import Bounds
 from malachi_model.checker.model.network.ghosts import CALLS, Calls
 from malachi_model.checker.model.network.nodes import Roles
@@ -57,6 +57,19 @@ def goals_of_faults(bounds: Bounds, variable: str) -> Iterator[Goal]:
     for index, line in enumerate(bounds.faults):
         name = f"fault {index + 1} happens ({line})"
         yield Goal(name, (variable,), partial(_has_happened, index))
+
+
+def goals_of_ticks(bounds: Bounds, ticks: Sequence[Fire], first: Player) -> Iterator[Goal]:
+    """Yield a goal that is never reached for each tick of a broker that has already died."""
+    for number, (line, tick) in enumerate(zip(bounds.ticks, ticks, strict=True), 1):
+        if tick.node in first.network.stopped:
+            yield Goal(f"tick {number} happens ({line})", (CALLS,), _never)
+
+
+def goals_of_liveness(bounds: Bounds, asks: Sequence[Ask]) -> Iterator[Goal]:
+    """Yield a goal that is never reached if `must_succeed` has no request to be about."""
+    if bounds.must_succeed and not asks:
+        yield Goal("a client makes a request, as `must_succeed` needs one", (CALLS,), _never)
 
 
 def _sent_after_each_line(first: Player) -> list[list[MessageId]]:

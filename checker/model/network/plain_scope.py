@@ -1,6 +1,7 @@
 """A scope of the target whose lines are read, and its plain model: one without any reduction."""
 
 from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -29,6 +30,7 @@ from malachi_model.checker.model.network.links import (
     Fault,
     Link,
     Offer,
+    Reactions,
     Source,
     Wiring,
     arrivals,
@@ -52,7 +54,7 @@ from malachi_model.checker.model.network.scope_runs import model_of_run
 from malachi_model.checker.model.network.service_invariants import (
     every_valid_request_succeeds,
 )
-from malachi_model.checker.search.model import Goal, Model, ProgressGoal
+from malachi_model.checker.search.model import Goal, Limit, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request
 from malachi_model.reference.target.values import Address
 
@@ -140,6 +142,36 @@ class TargetScope:
         yield from implied_goals.goals_of_first(self.bounds, self.first)
         yield from implied_goals.goals_of_requests(self.bounds, self.requests)
         yield from implied_goals.goals_of_faults(self.bounds, FAULTS)
+        yield from implied_goals.goals_of_ticks(self.bounds, self.ticks, self.first)
+        yield from implied_goals.goals_of_liveness(self.bounds, self.asks)
+
+    def with_needed_losses(self, model: Model) -> Model:
+        """Return the model with the goal that some run loses a message, for each of `lost`."""
+        in_flight = self.first.network.in_flight
+        patterns = [
+            pattern
+            for pattern in dict.fromkeys(self.wiring.lost)
+            if not any(pattern.matches(each.sender, each.to, each.kind) for each in in_flight)
+        ]
+        # No state shows a lost message, so each source of a sender's events is asked instead.
+        limits = tuple(
+            Limit(
+                pattern.bound,
+                (node, source.variable),
+                partial(Reactions(self.wiring, node, source).can_send, pattern),
+            )
+            for pattern in patterns
+            for node, source in self.sources()
+            if pattern.sender in {"*", node}
+        )
+        return replace(
+            model,
+            bounds={**model.bounds, **{each.bound: "it never arrives" for each in patterns}},
+            limits=limits,
+            needed_bounds={
+                each.bound: f"a node sends {each}, which is `lost`" for each in patterns
+            },
+        )
 
     def _initial(self) -> dict[str, Hashable]:
         network, wiring = self.first.network, self.wiring

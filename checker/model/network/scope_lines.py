@@ -72,6 +72,18 @@ GROUP = Group("g")
 PAGE = 10
 """How many records a consumer asks for, unless its line says otherwise."""
 KINDS = frozenset(kind.__name__ for kind in get_args(Message))
+WORDS_OF_LINES = re.compile(
+    r"""
+    add | and | asks | at | bind | check | commit | consume | create | damaged | delete | describe
+    | dies | finds | from | get | gets | in | into | late | loses | lost | merge | of | on | produce
+    | records? | restarts | retire | roll | seal | split | suspects | then | ticks | times | to
+    | twice | unbind | up | via | waits | with
+    | t/r[0-9].* | [0-9]+:[0-9]+  # a range, a segment or a cursor
+    | .*(->|[,*=]).* | .*:        # a part of a list, of a setting or of a pattern of messages
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""What a line cannot use as a name of its own choice, because its author meant something else."""
 
 
 def layout_of(bounds: Bounds) -> Layout:
@@ -113,6 +125,11 @@ class Pattern(NamedTuple):
         link = f"{self.sender} -> {self.to}"
         return link if self.kind == "*" else f"{link}: {self.kind}"
 
+    @property
+    def bound(self) -> str:
+        """The name of the bound that this pattern is, if a scope's `lost` has it."""
+        return f"lost {self}"
+
     def matches(self, sender: Address, to: Address, kind: str) -> bool:
         """Whether a message of this kind on this link is selected."""
         return self.sender in {"*", sender} and self.to in {"*", to} and self.kind in {"*", kind}
@@ -133,6 +150,12 @@ class Reader:
 
     def action(self, line: str) -> Action:  # noqa: PLR0911 - one case for each action
         """Return the action that a line describes."""
+        if ";" in line:
+            raise LineError(
+                line,
+                "goes on after `;`, which only a line of `first` may do: write one action in a"
+                " line, and put lost messages into the setting `lost`",
+            )
         brokers = self.layout.brokers
         match line.split():
             case [client, "asks", frontend, "to", *words] if client not in self.nodes:
@@ -184,7 +207,8 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
     match words:
         case ["produce", *keys] if keys:
             value = request_name(request).encode()
-            return Produce(TOPIC, tuple(Record(key.encode(), value) for key in keys))
+            names = (_own_name(line, key, "a key") for key in keys)
+            return Produce(TOPIC, tuple(Record(name.encode(), value) for name in names))
         case ["consume", *rest, "up", "to", most] if "up" not in rest:
             consume = _operation(line, ["consume", *rest], request, brokers)
             assert isinstance(consume, Consume)
@@ -210,7 +234,7 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
         case ["delete", "t"]:
             return DeleteTopic(TOPIC)
         case ["bind", "t", "to", policy]:
-            return BindTopicPolicy(TOPIC, PolicyName(policy))
+            return BindTopicPolicy(TOPIC, PolicyName(_own_name(line, policy, "a policy")))
         case ["unbind", "t"]:
             return BindTopicPolicy(TOPIC, None)
         case ["describe", "t"]:
@@ -233,6 +257,15 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
                 " `merge t/r1 and t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `bind t"
                 " to POLICY`, `unbind t`, `add v2`, `add b4`, `retire b1` or `check the health`",
             )
+
+
+def _own_name(line: str, word: str, what: str) -> str:
+    """Return a word that may be any name. Raises LineError if it reads like a part of a line."""
+    if WORDS_OF_LINES.fullmatch(word):
+        raise LineError(
+            line, f"has `{word}`, where the name of {what} belongs: write one such as `a` or `b`"
+        )
+    return word
 
 
 def range_id(line: str, name: str) -> RangeId:

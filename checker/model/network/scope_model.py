@@ -33,6 +33,7 @@ def build_model(
         model = replace(model, most_states=bounds.most_states)
     if (is_own or bounds.is_uncut) and not scope.first.breaches:
         model = replace(model, goals=(*model.goals, *scope.implied_goals()))
+        model = scope.with_needed_losses(model)
     if bounds.is_uncut and not scope.first.breaches:
         model = replace(model, reduced_search=partial(search_uncut, scope))
     return model

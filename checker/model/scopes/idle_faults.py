@@ -12,6 +12,7 @@ from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.scopes.scopes_file import Table
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Limits, OutOfTimeError
 
 SHORT_SEARCHES = (100, 1_000, 10_000)
 """Most faults show within so many states, which saves a search to the end."""
@@ -25,11 +26,13 @@ class Allowed(NamedTuple):
     without: World
 
 
-def idle_faults(table: Table, world: World, build: Callable[[World], Model]) -> Iterator[str]:
-    """Yield the word of each fault in the table that never happens."""
-    sizes = _sizes_of(build(world))
+def idle_faults(
+    table: Table, world: World, build: Callable[[World], Model], limits: Limits
+) -> Iterator[str]:
+    """Yield the word of each fault in the table that never happens. Raises OutOfTimeError."""
+    sizes = _sizes_of(build(world), limits)
     for word, without in _allowed_in(table, world):
-        others = _sizes_of(build(without))
+        others = _sizes_of(build(without), limits)
         for most in (*SHORT_SEARCHES, None):
             if sizes(most) != others(most):
                 break
@@ -44,12 +47,15 @@ class _Size(NamedTuple):
     is_whole: bool
 
 
-def _sizes_of(model: Model) -> Callable[[int | None], _Size]:
+def _sizes_of(model: Model, limits: Limits) -> Callable[[int | None], _Size]:
     @cache
     def size(most: int | None) -> _Size:
         # Only the plain engine stops at the very same state each time.
         options = Options(engine="auto" if most is None else "plain", workers=1)
-        report = search(model, max_states=most, options=options)
+        left = None if limits.max_seconds is None else limits.max_seconds - limits.seconds()
+        report = search(model, max_states=most, max_seconds=left, options=options)
+        if report.stopped_by == "max_seconds":
+            raise OutOfTimeError
         if report.stopped_by == "interrupt":
             raise KeyboardInterrupt
         return _Size(report.states, report.transitions, report.stopped_by is None)

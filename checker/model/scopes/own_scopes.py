@@ -25,6 +25,7 @@ from malachi_model.checker.model.scopes.scopes_file import (
 )
 from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
 from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
 
 OWN_KEYS = ("sentence", "findings", "world", "network")
@@ -155,24 +156,26 @@ def _model(name: str, world: World, tolerated: tuple[str, ...]) -> Model:
 
 
 def _reject_impossible_faults(
-    file: str, name: str, table: Table, world: World, tolerated: tuple[str, ...]
+    file: str, name: str, table: Table, world: World, tolerated: tuple[str, ...], limits: Limits
 ) -> None:
     """Raise DataFileError if the scope asks for a fault, or allows one, that happens in no run."""
     stem = naming.parse_name(name).world
     with _locating_errors(file):
         try:
-            _require_faults(name, table, world, tolerated)
+            _require_faults(name, table, world, tolerated, limits)
         except ScopeError as error:
             if not naming.parse_name(name).repairs:
                 raise error_at(stem, error.words, error.reason) from None
             # To keep a fault from happening may be just what a repair is for.
-            _require_faults(stem, table, world, tuple(each.name for each in CAUSES))
+            _require_faults(stem, table, world, tuple(each.name for each in CAUSES), limits)
 
 
-def _require_faults(name: str, table: Table, world: World, tolerated: tuple[str, ...]) -> None:
+def _require_faults(
+    name: str, table: Table, world: World, tolerated: tuple[str, ...], limits: Limits
+) -> None:
     if (script := world.script) is not None:
         written = replace(script, acts=0, anytime=())
         reject_impossible_faults(name, replace(world, script=written), rules_for(name, world))
-    for word in idle_faults(table, world, partial(_model, name, tolerated=tolerated)):
+    for word in idle_faults(table, world, partial(_model, name, tolerated=tolerated), limits):
         reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
         raise error_at(name, word, reason)

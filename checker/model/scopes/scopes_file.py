@@ -270,16 +270,23 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     own = entries[name]["network"]
     if own.get("faults") and not bounds.most_faults:
         raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
-    for key, reason in _uncut_conflicts(bounds, own):
+    for key, reason in _network_conflicts(bounds, own):
         raise error_at(name, key, reason)
     return table
 
 
-def _uncut_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
+def _network_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
     if not bounds.is_uncut:
         for key in ("most_moves", "service_samples"):
             if key in own:
                 yield key, f"`{key}` is for the covering search: set `most_segments` and `repeats`"
+        if bounds.repeats and bounds.must_succeed:
+            # Each duplicate causes one more reply, and `must_succeed` keeps all of them in flight.
+            reason = (
+                "with both `repeats` and `must_succeed` the search has no end: take one out, or"
+                " set `most_segments` and use `service_samples` in place of `must_succeed`"
+            )
+            yield "must_succeed" if "must_succeed" in own else "repeats", reason
     elif not bounds.repeats:
         yield "most_segments", "`most_segments` chooses the covering search: set `repeats = true`"
     elif bounds.must_succeed:

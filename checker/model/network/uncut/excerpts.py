@@ -53,13 +53,13 @@ class Excerpt:
         self._refuse()
 
     def __bool__(self) -> bool:
-        self._refuse()
+        return self._refuse()
 
     def __eq__(self, _other: object) -> bool:
         self._refuse()
 
     def __hash__(self) -> int:
-        self._refuse()
+        return self._refuse()
 
     __iter__ = __reversed__ = __len__ = __contains__ = _refuse
     __lt__ = __le__ = __gt__ = __ge__ = __add__ = __radd__ = __or__ = __ror__ = _refuse

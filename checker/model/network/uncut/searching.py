@@ -29,6 +29,7 @@ from malachi_model.checker.search.covering.witnesses import witness
 from malachi_model.checker.search.evaluation import with_verdict
 from malachi_model.checker.search.model import Goal, Law, Model, StepLaw
 from malachi_model.checker.search.report import (
+    SAMPLED_COORDINATOR,
     BoundReport,
     Felt,
     GoalReport,
@@ -39,6 +40,7 @@ from malachi_model.checker.search.report import (
     Verdict,
 )
 from malachi_model.checker.support.errors import InternalError, ModelError
+from malachi_model.reference.target.messages import CheckHealth
 
 if TYPE_CHECKING:
     from malachi_model.checker.search.report import Limits
@@ -46,6 +48,8 @@ if TYPE_CHECKING:
 _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 
 ENGINE = "covering"
+LIVENESS_GOAL = "liveness is required in one of the `service_samples`"
+"""It is missed if each sampled state has had more faults than the protocol tolerates."""
 WALKS = 60
 """How many random walks of each free coordinator test its rounds."""
 WALKS_WITH_NEW_FIELDS = 1_000
@@ -128,7 +132,8 @@ class Attempt:
         self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
         self.notes: list[str] = []
         self._walks: dict[str, int] = {}
-        """For each free coordinator, the number of random walks in the latest test of its rounds."""
+        """For each free coordinator, how many random walks have last tested its rounds."""
+        self._is_liveness_untested = False
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
         """For each goal, and for a breach, the ghosts at which a run to it was looked for."""
@@ -221,8 +226,10 @@ class Attempt:
         random, missed = Random(0), list[Walk]()  # noqa: S311 - a sample
         for name, coordinator in self.system.free.items():
             self._walks[name] = 0
-            while self._walks[name] < (
-                WALKS_WITH_NEW_FIELDS if coordinator.has_new_fields else WALKS
+            while self._walks[name] < WALKS or (
+                coordinator.has_new_fields
+                and not missed
+                and self._walks[name] < WALKS_WITH_NEW_FIELDS
             ):
                 self._walks[name] += 1
                 state = random.choice(visited)
@@ -250,6 +257,7 @@ class Attempt:
                 return trace
         if sample.drawn:
             self.notes.append(str(sample))
+            self._is_liveness_untested = not sample.due
         runs = len(self._runs_to_goals) + sample.drawn
         self.notes.append(f"the guarantees to operators, only on a sample of runs: {runs}")
         return None
@@ -289,7 +297,7 @@ class Attempt:
         if trace is not None:
             laws[trace.law.name] = trace.law
         felt: dict[str, Felt] = {}
-        for name in ("most_segments", "most_moves"):
+        for name in ("most_segments", "most_moves", *self.model.needed_bounds):
             unhit: Felt = "not hit" if verdict == "holds" else "unknown"
             felt[name] = "hit" if name in self.system.hit_bounds else unhit
         bounds = self.model.bounds.items()
@@ -301,7 +309,7 @@ class Attempt:
             self.search.depth,
             self.limits.seconds(),
             laws=tuple(laws.values()),
-            goals=tuple(GoalReport(it.name, it not in self.unreached) for it in self.model.goals),
+            goals=tuple(self._goal_reports()),
             dead_rules=(),
             woken_rules=(),
             bounds=tuple(
@@ -314,8 +322,24 @@ class Attempt:
             is_reduced=True,
             has_given_up=has_given_up,
             notes=tuple(self.notes),
+            sampled=tuple(self._sampled_parts()),
         )
         return with_verdict(report)
+
+    def _goal_reports(self) -> Iterator[GoalReport]:
+        for goal in self.model.goals:
+            yield GoalReport(goal.name, goal not in self.unreached)
+        for bound, name in self.model.needed_bounds.items():
+            yield GoalReport(name, bound in self.system.hit_bounds)
+        if self._is_liveness_untested:
+            yield GoalReport(LIVENESS_GOAL, reached=False)
+
+    def _sampled_parts(self) -> Iterator[str]:
+        """Yield the parts of the scope in which a violation can escape the search."""
+        if self.system.free:
+            yield SAMPLED_COORDINATOR
+        if any(isinstance(ask.operation, CheckHealth) for ask in self.scope.requests):
+            yield "health checks"
 
 
 def _names_of(invariants: Invariants) -> frozenset[str]:
