@@ -44,4 +44,4 @@ def test_a_command_without_the_target_says_so_in_one_line(command, capsys):
 
     assert said.out == ""
     assert said.err.count("\n") == 1
-    assert f"`{command}` does not take --protocol target. For the target, " in said.err
+    assert f"`{command}` does not take --protocol target. For the target" in said.err
