@@ -487,6 +487,8 @@ def connect(host: str, port: int, limits: Limits) -> Socket:
     """Connect to a running adapter over TCP and return the channel. Raises StartError."""
     try:
         connection = socket.create_connection((host, port), limits.start_ms / 1000)
+    except UnicodeError:  # each release of Python words this differently
+        raise StartError(f"cannot connect to {host}:{port}: that is no valid host name") from None
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise StartError(f"cannot connect to {host}:{port}: {why}") from None
