@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -89,6 +90,13 @@ def map_in_workers(
     return _collect_results((_Worker(work, tasks, batch) for batch in batches), workers)
 
 
+def fork() -> int:
+    """Do what `os.fork` does, in a process that runs no other thread of Python."""
+    # From 3.12 on, Python also warns of the idle threads that libraries such as NumPy start.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        return os.fork()
+
+
 class _Worker(Generic[Task, Answer]):
     """A forked process that runs some tasks and writes each result to a pipe when it is ready."""
 
@@ -100,7 +108,7 @@ class _Worker(Generic[Task, Answer]):
         sys.stderr.flush()
         # What comes in between is heard here only: a fork that heard it might leave by our endings.
         before = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
-        self.pid = os.fork()
+        self.pid = fork()
         if self.pid == 0:
             os.close(self.pipe)
             _run_worker(work, [tasks[index] for index in batch], batch, ours, before)

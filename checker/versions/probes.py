@@ -16,6 +16,7 @@ through an observer of its own: see `insert_observers`.
 
 import ast
 import tokenize
+import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from types import CodeType, FunctionType
@@ -275,3 +276,10 @@ def running(codes: Mapping[FunctionType, CodeType]) -> Iterator[None]:
             undo.callback(setattr, function, "__code__", function.__code__)
             function.__code__ = code
         yield
+
+
+def give_code(function: FunctionType, code: CodeType) -> None:
+    """Let a function run other code, also if only one of the two is that of a generator."""
+    # Python warns of that from 3.13 on, because the function then returns another kind of value.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        function.__code__ = code

@@ -54,6 +54,8 @@ def cached() -> int:
 
 def type_name(value: object) -> str:
     """Answer what a test calls a value: no address, no order of a set."""
+    if isinstance(value, Map):
+        return "Map"  # which class that is depends on the release of Python
     return value if isinstance(value, str) else type(value).__name__
 
 

@@ -57,7 +57,7 @@ def test_an_error_keeps_its_line(probed):
     with pytest.raises(ValueError, match=r"^$") as raised:
         probed[0](13)
 
-    assert traceback.extract_tb(raised.tb)[-1].lineno == 10
+    assert [line for _, line in traceback.walk_tb(raised.tb)][-1] == 10
 
 
 def test_a_function_that_differs_from_its_file_gets_no_probes(tmp_path):

@@ -215,7 +215,7 @@ def test_a_progress_goal_of_an_unknown_part_is_refused(golden) -> None:
 
 
 def test_a_progress_goal_that_raises_is_named(golden) -> None:
-    goal = replace(relay().progress[0], reached=lambda _receiver: bool(1 // 0))
+    goal = replace(relay().progress[0], reached=lambda _receiver: bool(1 / 0))
 
     with golden.raises("check", ModelError, "the_letter_arrives"):
         search(replace(relay(), progress=(goal,)))

@@ -23,6 +23,7 @@ from _pytest.runner import runtestprotocol
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.processes import fork
 from malachi_model.checker.tools.mutants.operators import modules_in
 from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant
 
@@ -267,7 +268,7 @@ def verdict_of(notice: Catch | None) -> Answer:
 def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
     """Run `action(request)` in a fork. Return its answer, or the verdict `raised` if it dies."""
     source, sink = os.pipe()
-    child = os.fork()
+    child = fork()
     if child == 0:
         os.close(source)
         code = 1

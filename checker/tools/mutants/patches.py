@@ -17,7 +17,7 @@ from typing import Any
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
 from malachi_model.checker.tools.mutants.operators import Module, named_functions
 from malachi_model.checker.versions.branches import Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, insert_probes, reporting_to
+from malachi_model.checker.versions.probes import Labels, give_code, insert_probes, reporting_to
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
@@ -74,7 +74,7 @@ def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
     if new is None:
         return
     if not old.__code__.co_freevars:
-        old.__code__ = new.__code__
+        give_code(old, new.__code__)
     if old.__defaults__ and new.__defaults__:
         old.__defaults__ = tuple(map(_default_of, old.__defaults__, new.__defaults__))
     if (named := old.__kwdefaults__) and new.__kwdefaults__:
