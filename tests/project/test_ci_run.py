@@ -32,7 +32,8 @@ KINDS = ("", "slow", "slow after_check", "slow long")
 @pytest.fixture
 def ci(tmp_path):
     """Runs `.ci/run`. A program fails if its command line contains one of `faults`."""
-    for name in ("bin/make", ".venv/bin/malachi-model", ".ci/tools", ".ci/lowest", ".ci/elixir"):
+    scripts = (f".ci/{each.name}" for each in (ROOT / ".ci").iterdir())
+    for name in ("bin/make", ".venv/bin/malachi-model", *scripts):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(STUB)
         (tmp_path / name).chmod(0o755)
@@ -84,6 +85,37 @@ def test_long_is_its_listed_parts_and_has_the_deep_check_and_the_mutants(ci):
     begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
     assert begun == [*ci("--list", "long").stdout.split(), "summary"]
     assert {"make check CHECK=--deep", "make mutants"} <= {*done.called}
+
+
+def test_the_newest_python_runs_a_sample_by_default_and_all_quick_tests_in_long(ci):
+    def calls(done):
+        return [it.partition(" --numprocesses")[0] for it in done.called if it.startswith("newest")]
+
+    assert calls(ci()) == ["newest --install", "newest --sample"]
+    assert calls(ci("long")) == ["newest -m not slow"]
+    failed = ci("newest", faults=["newest --sample"])
+    assert failed.returncode == 1
+    assert "    .ci/newest tests/test_a.py::test_b" in failed.stdout.splitlines()
+
+
+def test_the_newest_python_is_not_skipped_where_it_cannot_be_installed(tmp_path):
+    (tmp_path / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci" / "newest", tmp_path / ".ci")
+    for name in ("requirements.lock", "pyproject.toml"):
+        (tmp_path / name).touch()
+    for name in ("bash", "cat", "cksum", "dirname"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+
+    done = subprocess.run(
+        [tmp_path / ".ci" / "newest", "--sample"],
+        env={"PATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 2
+    assert "install micromamba" in done.stderr
 
 
 def test_an_unknown_part_is_refused_before_anything_runs(ci):

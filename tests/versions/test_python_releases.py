@@ -1,0 +1,59 @@
+"""Verdicts that would differ between releases of Python if they were read from byte code.
+
+`.ci/run newest` repeats these tests on the newest Python.
+"""
+
+import json
+import shutil
+
+import pytest
+
+from bench.checkouts import Checkout
+from malachi_model.checker.commands.proofs.target import prove_until_refuted
+from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.target import last_proof
+from malachi_model.checker.support.exits import Exit
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
+]
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("pythons"))
+
+
+def replaced(copy, file, old, new):
+    text = (copy.root / file).read_text("utf-8")
+    assert text.count(old) == 1
+    return copy.edited(file, text.replace(old, new))
+
+
+def test_a_rule_that_forgets_to_return_false_is_named(copy):
+    condition = "segment is not None and segment.state is State.SEALED"
+    lines = f"    return {condition}", f"    if {condition}:\n        return True"
+    with replaced(copy, "reference/rolling.py", *lines):
+        done = copy.run("check", "race")
+
+    assert done.returncode == Exit.USAGE
+    assert "returns nothing" in done.stderr
+
+
+def test_an_expiry_that_drops_all_segments_past_the_hundredth_is_not_proved(copy):
+    arguments = "last.seal.end, kept,", "last.seal.end, kept[:100],"
+    with replaced(copy, "reference/target/topics.py", *arguments):
+        done = copy.run("prove", "--protocol=target", "--edited", "--assume-uniform", "--runs=0")
+
+    assert done.returncode == Exit.UNDETERMINED
+    assert "topics.expire has the constant 100" in done.stdout
+
+
+def test_an_obligation_takes_the_paths_and_calls_the_rules_that_were_recorded():
+    name, record = "a store gets Fence", json.loads(last_proof.PATH.read_bytes())
+
+    (result,) = prove_until_refuted([name], ProofSetup(), None, 1)
+
+    assert result["paths"] == record["paths"][name]
+    assert list(result["called"]) == record["calls"][name].split()
