@@ -159,7 +159,7 @@ def last_step(folder, ended=0, script="printf '%s\\n' \"$@\"", **given):
     [
         ("-m malachi_model.checker conform serve --role store", 0, "the store passes 1 run"),
         ("store.py", 1, "This violates TGT-1"),
-        ("-c 'input(); exit(\"<b>gone\")'", 1, "ended with exit code 1"),
+        ("-c 'input(); exit(\"<b>gone\")'", 2, "ended with exit code 1"),
     ],
     ids=["passes", "fails", "dies"],
 )
@@ -176,10 +176,11 @@ def test_the_action_tests_a_role(program, code, words, tmp_path):
     page = (tmp_path / "summary.md").read_text("utf-8")
     junit = (tmp_path / "malachi-reports" / "junit.xml").read_text("utf-8")
     assert done.returncode == code, done.stderr
-    assert page.startswith(f"## Conformance: the store {'fails' if code else 'passes'}")
+    verdict = ("the store passes", "the store fails", "nothing was tested")[code]
+    assert page.startswith(f"## Conformance: {verdict}")
     assert words in page
     assert "<b>" not in MarkdownIt().render(page)
-    assert 'name="plain-requests"' in junit
+    assert ("did not start" if code == 2 else 'name="plain-requests"') in junit
 
 
 @pytest.mark.parametrize(

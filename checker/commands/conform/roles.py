@@ -181,6 +181,7 @@ def run_role(asked: RoleOptions) -> int:
             results.bad_exit, lingering = programs.finish()
         except StartError as error:
             said = f"{error}; no {' or '.join(roles)} was tested"
+            write_start_error(asked, said)
             raise CommandError(said, Exit.USAGE, last_lines(error.complaints)) from None
         finally:
             programs.close()
@@ -438,6 +439,16 @@ def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
     """Write the lines of one run, if that is asked."""
     if asked.transcript_path is not None:
         write_file(asked.transcript_path, format_transcript(lines).decode(errors="replace"))
+
+
+def write_start_error(asked: RoleOptions, said: str) -> None:
+    """Write the reports for a program that did not start, so that a CI job shows the reason."""
+    if asked.junit_path is not None:
+        suite = ci_formats.junit_error_suite(printable(said))
+        write_file(asked.junit_path, ci_formats.junit_xml(suite))
+    if asked.markdown_path is not None:
+        # The error is added to this page when the command ends.
+        write_file(asked.markdown_path, markdown_report("nothing was tested", ()))
 
 
 def junit_report(role: str, results: Results) -> str:
