@@ -252,7 +252,7 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call, with `bring` computing the view after commands in the mode `raft`."""
         assert isinstance(effects, PredictionEffects), (
-            "remedies are run ahead, and never over the wire"
+            "experimental fixes are run ahead, and never over the wire"
         )
 
         def command(view: View, command: Command) -> tuple[View, CommandReply]:

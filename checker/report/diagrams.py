@@ -174,7 +174,7 @@ def refresh_label(parts: Parts) -> str:
     """Label a state by how a frontend's view and the control plane list the first segment."""
     front = refreshing_frontend(parts)
     head = front.heads.get(FIRST.range_id)
-    cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
+    cached = "cached as active" if head is not None and head.id == FIRST else "not cached"
     return f"view: {view_label(front.view)}\n{cached}\ncontrol plane: {plane_label(parts)}"
 
 

@@ -159,7 +159,7 @@ def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
 def test_a_view_catches_up_by_a_refresh(made: tuple[GraphDrawing, ...]) -> None:
     told = next(each.description for each in made if each.name == "life-of-view")
 
-    behind = "view: active, cached as head, control plane: sealed"
+    behind = "view: active, cached as active, control plane: sealed"
     assert f"{behind} to view: sealed, not cached, control plane: sealed by" in told
     assert "refresh" in told
 

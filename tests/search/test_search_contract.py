@@ -63,7 +63,7 @@ STEP_LAW = StepLaw("l", "T-1", "It holds.", frozenset({"swap"}), never)
 BROKEN: dict[str, tuple[Model, str]] = {
     "a rule that a step invariant misspells": (
         counters(step_laws=(replace(STEP_LAW, rule_names=frozenset({"swap", "typo"})),)),
-        "the step invariant l judges the rule 'typo', which is not there; the rules are swap, up",
+        "the step invariant l checks the rule 'typo', which is not there; the rules are swap, up",
     ),
     "a dead rule": (
         counters(expected_dead=frozenset({"typo"})),

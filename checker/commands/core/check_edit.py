@@ -95,7 +95,7 @@ class EditCheck:
                         return self._shrunk_failure(each, folder)
                 if show is not None:
                     played = sum(it.near.tally.runs for it in self.runs)
-                    show(f"{played:,} of {sum(it.budget for it in self.runs):,} runs near the edit")
+                    show(f"{played:,} of {sum(it.budget for it in self.runs):,} edit-guided runs")
         return None
 
     def _shrunk_failure(self, failed: EditRuns, folder: Path | None) -> ShrunkRun | None:
@@ -182,7 +182,7 @@ class EditCheck:
 
     def _advice(self) -> Iterator[str]:
         if self.outcome == "changed" and (clauses := self.edit.clauses()):
-            yield names_line("Clauses to update in spec/: ", clauses)
+            yield names_line("Rules to update in spec/: ", clauses)
         if self.outcome == "same":
             yield "That is right for a refactoring. If you meant more, the runs have not tried it."
         if self.is_recorded:
@@ -213,8 +213,8 @@ def _runs_line(runs: EditRuns) -> str:
     tally = runs.near.tally
     played = f"{counted(tally.runs, 'run')} of the {runs.protocol.adjective} protocol"
     if tally.failing is not None:
-        return f"Near the edit: {played}. The last one breaks an invariant."
-    return f"Near the edit: {played}. A step had another result in {tally.mattered:,} of them."
+        return f"Guided by the edit: {played}. The last one breaks an invariant."
+    return f"Guided by the edit: {played}. A step had another result in {tally.mattered:,} of them."
 
 
 def probe_text(probe: Probe) -> str:

@@ -64,7 +64,7 @@ class Reached(NamedTuple):
 
     def as_results(self) -> list[Plain]:
         """Return what the runs add to an undecided proof. Only harm to records refutes it."""
-        what = "a run near the edit"
+        what = "an edit-guided run"
         if self.harmful is not None:
             player = self.harmful.player
             for breach in player.breaches:

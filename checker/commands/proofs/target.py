@@ -193,7 +193,7 @@ def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int
     if _is_refuted(found):
         return found
     if runs:
-        complain(f"trying up to {runs:,} {NEAR_RUNS}")
+        complain(f"trying up to {runs:,} edit-guided runs")
     return look_for_harm(None, runs, jobs).as_results()
 
 

@@ -43,11 +43,11 @@ from malachi_model.spec.vocabulary import TopicName
 RACES: Mapping[str, str] = {
     "disks-in-turn": "a listed disk is lost after healing has replaced another",
     "too-many-lost": "half of a segment's copies or more are lost",
-    "two-failovers": "two coordinators close the same head at once",
+    "two-failovers": "two coordinators fence the same active segment at once",
     "two-seals": "a seal arrives for a segment that is sealed at another end",
     "write-back": "a tail is written back before a seal",
     "late-record": "a fenced follower gets a record",
-    "blank-fence": "a blank disk is asked to fence its predecessor's copy",
+    "blank-fence": "an empty disk is asked to fence its predecessor's copy",
     "late-batch": "a batch arrives for a copy that was removed",
     "repeated-batch": "a primary gets a batch again",
     "located-batch": "a frontend looks for its batch in a sealed segment",

@@ -96,7 +96,7 @@ class ClusterWatcher:
         player.positions = draw_positions(dice)
         player.begun = []
         play = partial(_turn, trial, player) if trial.turns else Drawer(dice, player).play
-        play_as("a random run near the edit", player, play)
+        play_as("an edit-guided random run", player, play)
         return player
 
 

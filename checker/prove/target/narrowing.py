@@ -198,7 +198,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
         Vnode: {"decided": Map[str, tuple[int, messages.Result]]},
         Entry: {"decided": Map[str, tuple[int, messages.Result]]},
     },
-    "A coordinator closes one head, and an inventory has up to one copy in most cases": {
+    "A coordinator closes one segment, and an inventory has up to one copy in most cases": {
         Coordinator: {"closings": Map[SegmentId, Closing]},
         Inventory: {"disk": Disk, "copies": Map[SegmentId, CopyReport]},
     },
