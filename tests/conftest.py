@@ -67,6 +67,11 @@ def pytest_collection_modifyitems(config, items):
     items.sort(key=lambda item: rank(item.path))
 
 
+def pytest_configure(config):
+    # On newer Pythons, `gc.freeze` below hides from Hypothesis who holds its own random generator.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
+
+
 def pytest_collection_finish():
     # Modules and collected tests live to the end: the collector need not walk them again and again.
     gc.freeze()
