@@ -1,4 +1,4 @@
-"""Verdicts that would differ between releases of Python if they were read from byte code.
+"""Verdicts that must not differ between releases of Python, as byte code does.
 
 `.ci/run newest` repeats these tests on the newest Python.
 """
@@ -10,8 +10,11 @@ import pytest
 
 from bench.checkouts import Checkout
 from malachi_model.checker.commands.proofs.target import prove_until_refuted
+from malachi_model.checker.model.scopes.scope_types import Size
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 
 pytestmark = [
@@ -57,3 +60,12 @@ def test_an_obligation_takes_the_paths_and_calls_the_rules_that_were_recorded():
 
     assert result["paths"] == record["paths"][name]
     assert list(result["called"]) == record["calls"][name].split()
+
+
+@pytest.mark.parametrize("name", ["client-restarted", "target-blank"])
+def test_a_scope_has_its_recorded_size_whichever_class_the_maps_have(name):
+    scope = scope_named(name)
+
+    report = search(scope.build())
+
+    assert Size(report.states, report.transitions, report.depth) == scope.size

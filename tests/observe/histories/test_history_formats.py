@@ -1,6 +1,5 @@
 """What other tools write down about their clients is judged as a native history is."""
 
-import gzip
 import json
 import os
 from pathlib import Path
@@ -263,7 +262,8 @@ DUMP = (
         b'{"format": "malachi-trace/1", "name": "x"}\n{"n": 0}\n',
         b'format = "malachi-case/1"\n',
         b"Everything went well.\nReally.\n",
-        gzip.compress(b"{}", mtime=0),
+        # Each release of Python writes another header, and these bytes name the case.
+        bytes.fromhex("1f8b0800000000000203abae050043bfa6a302000000"),
         b"JEPSEN\0\0\0\1",
         b"0\t:invoke\t:txn\t[[:r 1 nil]]\n",
         b"{:valid? true, :stats {:count 3}}\n",
