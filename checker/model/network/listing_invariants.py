@@ -185,8 +185,8 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
 
 
 def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
-    """[TGT-39] For each key in a batch, the log contains either none of the batch's records with
-    that key, or all of them exactly once and in order.
+    """[TGT-39] A batch's records with the same key are stored together or not at all. If they are
+    stored, the log has them exactly once and in order.
     """
     for was, segment in change.segments:
         if segment.seal is None or (was is not None and was.seal is not None):
@@ -238,8 +238,8 @@ def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> s
 
 
 def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> str | None:
-    """[TGT-30] A command is applied at most once. It is never applied after a newer command that
-    took effect when the first command's request had already ended.
+    """[TGT-30] A command is applied at most once. If a newer command takes effect after the older
+    command's request has ended, the older command is never applied afterwards.
     """
     cause = change.after.cause
     if not isinstance(cause, Operate):

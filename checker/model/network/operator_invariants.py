@@ -90,7 +90,7 @@ def flaws_now(truth: Truth, losses: Losses) -> Flaws:
 
 def an_answer_on_health_is_true(truth: Truth, checkup: Checkup) -> str | None:
     """[TGT-64] A health check reports a healthy result only if all faults from before the request
-    have been healed. An unhealthy result does not cite a fault that never happened.
+    have been healed. An unhealthy result cites only faults that really happened.
     """
     call, flaws, losses = checkup
     if not isinstance(call.result, Health):
