@@ -238,7 +238,7 @@ def test_without_a_record_all_is_touched_and_the_limit_names_what_is_left(monkey
 def test_a_failure_that_a_run_reaches_comes_with_that_run():
     reached = reaching.look_for_harm("T05", 1, 1)
 
-    assert "does harm" in next(reached.lines())
+    assert "violates a safety property" in next(reached.lines())
     assert reached.as_json()[0]["moves"]
 
 

@@ -64,13 +64,13 @@ def test_shards_count_the_same_races_as_the_whole(capsys):
     assert any(whole["races"].values())
 
 
-def test_verbose_has_a_row_for_each_race_for_service_and_for_costs(capsys):
+def test_verbose_has_a_row_for_each_race_for_liveness_and_for_costs(capsys):
     assert run([*SIMULATE, "--walks", "1", "-v"]) == Exit.OK
     lines = capsys.readouterr().out.splitlines()
 
     causes = reported(capsys, "--walks", "1")[1]["sampled"]["costs"]
 
-    assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "service", "sent", *causes]
+    assert [line.split()[0] for line in lines[1:-2]] == [*RACES, "liveness", "sent", *causes]
     assert "1 random run of the target protocol violated no invariant" in lines[-2]
 
 

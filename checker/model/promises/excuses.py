@@ -74,9 +74,11 @@ OVERLAP = Excuse(
 )
 NO_END = Excuse(
     "no end",
-    "no recovery has reached the range's primary, or too few replicas replied to confirm its end",
+    "the frontend does not know where the range ends, because the primary or too many replicas did"
+    " not reply when it recovered the range",
     "a read must not fail with `metadata_unavailable`",
-    "a majority confirms that end to a recovery, or all replicas reply",
+    "the frontend recovers the range again, and either a majority confirms the end or all replicas"
+    " reply",
     _lacks_confirmed_end,
 )
 UNHEARD = Excuse(
@@ -88,8 +90,8 @@ UNHEARD = Excuse(
 )
 MUTE_PRIMARY = Excuse(
     "mute primary",
-    "the primary did not reply to a recovery, so the frontend uses an end that it learned from"
-    " another reply",
+    "the primary did not reply when the frontend recovered the range, so the frontend took the end"
+    " offset from another reply",
     "the reply has to be up to date",
     "the primary replies to a later recovery",
     _has_heard_an_end,
@@ -98,8 +100,8 @@ BACKLOG = Excuse(
     "backlog",
     "a fence or a deletion is in progress or was hit by a fault, or a request to roll was lost",
     "retention has to remove everything over its limit",
-    "the frontends have sent their pending fences and refreshed; a lost request is excused until"
-    " the next roll by age",
+    "the frontends have sent their pending fences and refreshed; for a lost request, until the"
+    " segment is next rolled because of its age",
     _retention_may_lag,
 )
 EXCUSES = (FAULT, OVERLAP, NO_END, UNHEARD, MUTE_PRIMARY, BACKLOG)
