@@ -16,7 +16,7 @@ RESULTS = {
     Exit.BROKEN: "anomalies",
     Exit.USAGE: "cut off",
     Exit.UNDETERMINED: "undecided",
-    Exit.NOTHING: "nothing to check",
+    Exit.NOTHING: "nothing to judge",
 }
 
 
