@@ -151,7 +151,7 @@ def test_all_reports_name_an_edit_in_a_file_with_a_byte_order_mark(copy, tmp_pat
 
     assert (done.returncode, schema_errors(junit)) == (Exit.BROKEN, [])
     assert f"::error file={ROLLING},line={line},title=Edited%3A record_seal::" in done.stdout
-    assert all(re.search(r"commit: record\\?_seal", each.read_text()) for each in (junit, page))
+    assert all(re.search(r"recorded: record\\?_seal", each.read_text()) for each in (junit, page))
     assert [(each["name"], each["line"]) for each in report["edits"]] == [("record_seal", line)]
 
 
