@@ -79,7 +79,7 @@ def test_the_act_of_the_audit_that_an_edit_changes_is_marked(check):
 
     lines = check(edit, "run-repaired:steps=1: f1 produces a0 b0 c0 at once").splitlines()
 
-    (mark,) = (at for at, each in enumerate(lines) if " ^ the first act " in each)
+    (mark,) = (at for at, each in enumerate(lines) if " ^ the first action " in each)
     assert "consumer reads" in next(it for it in lines[mark::-1] if it.startswith("      - "))
 
 
