@@ -69,7 +69,7 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
         ("F15", 3, "segments: none"),
         ("F50", 6, "refused: sealed at 0"),
         ("F42", 5, "asks no broker; its counters: r0 at 0"),
-        ("F83", 4, "sets its horizon to 1, as no majority has confirmed more"),
+        ("F83", 4, "sets its read horizon to 1, because no majority has confirmed more"),
         ("F71", 6, "register_segment r0.s1 from 2"),
         ("F29", 2, "now lists position of group g in t"),
     ],
@@ -88,7 +88,7 @@ def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause)
     ("name", "notes"),
     [
         ("F71", [(5, "f2", "counter of r0 at 2, although it just heard that the end is 1")]),
-        ("F83", [(6, "f1", "horizon of r0 at 1, although it just heard that the end is 2")]),
+        ("F83", [(6, "f1", "read horizon of r0 at 1, although it just heard that the end is 2")]),
         ("F15", []),
     ],
 )
