@@ -196,3 +196,9 @@ def read_all(leader: int) -> bytes:
     except OSError:
         pass
     return said
+
+
+def test_the_search_for_a_role_names_its_page_in_the_target(capsys) -> None:
+    assert run(["spec", "store"]) == Exit.OK
+
+    assert "malachi-model spec target/store" in capsys.readouterr().out

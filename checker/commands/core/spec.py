@@ -14,7 +14,7 @@ from malachi_model.checker.commands.options import format_option_for
 from malachi_model.checker.report.spec_lookup import PAGES, LookupResult, find_all, names
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import is_terminal, say, write_json
-from malachi_model.spec.clauses import Clause, clauses, pages_of
+from malachi_model.spec.clauses import TARGET, Clause, clauses, pages_of
 
 Form = Literal["text", "json", "markdown", "html"]
 
@@ -138,6 +138,9 @@ def _lookup_paragraphs(found: LookupResult) -> Iterator[str]:
         yield f"# {found.kind} `{found.name}`"
         if found.text:
             yield found.text
+        if (page := f"{TARGET}/{found.name}") in pages_of(TARGET):
+            # A search for a role such as the store mixes the rules of all protocols.
+            yield f"For the target protocol's page on this, run `malachi-model spec {page}`."
     for clause in found.clauses:
         yield from clause_paragraphs(clause)
 
