@@ -14,13 +14,18 @@ from contextlib import ExitStack, contextmanager, suppress
 from copy import copy
 from importlib import import_module
 from inspect import unwrap
+from itertools import zip_longest
 from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.versions.bases import Base, bases, git
-from malachi_model.checker.versions.definitions import changed_definitions, stripped_definitions
+from malachi_model.checker.versions.definitions import (
+    changed_definitions,
+    form_of,
+    stripped_definitions,
+)
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
 UNRECORDED = ("spec/*.py", "checker/model/*.py")
@@ -127,11 +132,27 @@ def edits_between(path: str, old: str, new: str) -> Iterator[Edit]:
         assert either is not None, "one version has it"
         line = either.node.lineno
         if was and now:
-            olds = old.splitlines()[was.node.lineno - 1 :]
-            news = new.splitlines()[line - 1 : now.node.end_lineno]
-            pairs = enumerate(zip(olds, news, strict=False), line)
-            line = next((at for at, (one, other) in pairs if one != other), line)
+            line = _first_edited_line(was.node, now.node, line)
         yield Edit(name, path, line)
+
+
+def _first_edited_line(old: ast.AST, new: ast.AST, line: int) -> int:
+    """Return the line at which two syntax trees first differ; `line` if `new` has no position.
+
+    The texts cannot be compared line by line, because a comment or a docstring may have been
+    reworded since the rules were recorded.
+    """
+    line = getattr(new, "lineno", line)
+    if type(old) is not type(new):
+        return line
+    for was, now in zip_longest(ast.iter_child_nodes(old), ast.iter_child_nodes(new)):
+        if now is None:
+            break  # the edit has removed the last part
+        if was is None:
+            return getattr(now, "lineno", line)
+        if form_of(was) != form_of(now):
+            return _first_edited_line(was, now, line)
+    return line
 
 
 @contextmanager

@@ -25,7 +25,7 @@ class Box:
         ("a + 1", "a + 2", [("first", 5)]),
         ("LIMIT = 1", "\n\nLIMIT = 2", [("LIMIT", 4)]),
         ("return 0", "return 1", [("Box.size", 9)]),
-        ("def first", "@wrapped\ndef first", [("first", 4)]),
+        ("def first", "@wrapped\ndef first", [("first", 3)]),
         ("def first", "def second", [("first", 3), ("second", 3)]),
         ("Words.", "Other words.", []),
         ("(a):", "(a: int) -> int:  # a comment", []),
@@ -36,6 +36,15 @@ def test_an_edit_is_a_change_of_code_and_has_its_first_line(old, new, found):
     edits = edits_between("file.py", OLD, OLD.replace(old, new))
 
     assert [(each.name, each.line) for each in edits] == found
+
+
+@pytest.mark.parametrize("words", ['"""Other words."""', '"""More\n    words."""', "# A comment."])
+def test_a_reworded_docstring_is_not_the_line_of_an_edit(words):
+    new = OLD.replace('"""Words."""', words).replace("return b", "return -b")
+
+    (edit,) = edits_between("file.py", OLD, new)
+
+    assert new.splitlines()[edit.line - 1] == "    return -b"
 
 
 def test_the_hash_of_code_is_the_same_on_every_python():
