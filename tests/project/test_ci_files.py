@@ -25,7 +25,10 @@ LEFT_OUT = ignore_patterns(".*", "__pycache__", "tests", "diagrams")
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A pull request with one rule that is wrong, as GitHub checks it out: a shallow merge."""
+    """A pull request as GitHub checks it out: a shallow merge.
+
+    It has one rule that is wrong, and a new constant beside the invariants.
+    """
     folder = tmp_path_factory.mktemp("action")
     origin, clone = copytree(ROOT, folder / "origin", ignore=LEFT_OUT), folder / "source"
     commit_all(origin)
@@ -34,6 +37,8 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     text = rolling.read_text("utf-8")
     assert LENGTH in text
     rolling.write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"), "utf-8")
+    with (origin / "spec" / "laws" / "rolling.py").open("a", encoding="utf-8") as laws:
+        laws.write("\n\nSLACK = 1\n")
     git(origin, "commit -qam Edit", "checkout -q --detach trunk", "merge -q --no-ff -m Merge edit")
     git(origin, "update-ref refs/pull/1/merge HEAD", "checkout -q trunk")
     clone.mkdir()
@@ -130,8 +135,10 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     assert "::error file=reference/rolling.py,line=" in last.stdout
     assert "a_sealed_length_is_what_closing_answered" in (tmp_path / "summary.md").read_text()
     assert "title=Edited%3A record_seal::" in last.stdout
-    assert "origin/trunk: record\\_seal" in (tmp_path / "summary.md").read_text()
-    assert "origin/trunk: record_seal" in (temporary / "malachi-reports" / "junit.xml").read_text()
+    for report in (tmp_path / "summary.md", temporary / "malachi-reports" / "junit.xml"):
+        said = report.read_text().replace("\\_", "_")
+        assert "since the rules were recorded: record_seal" in said
+        assert "since origin/trunk: SLACK" in said
     assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
 
 
