@@ -90,7 +90,7 @@ def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(
 @pytest.mark.slow
 def test_every_law_says_when_it_speaks() -> None:
     """In words and as a function; a law that says nothing cannot be bound to a world."""
-    with pytest.raises(AssertionError, match="has no precondition"):
+    with pytest.raises(AssertionError, match="does not say when it speaks"):
         premise_of(lambda: True)
     silent = [
         *(law.name for scope in DEFAULT for law in scope.build().laws if law.speaks is None),

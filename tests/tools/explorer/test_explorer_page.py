@@ -48,14 +48,14 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
 @pytest.mark.slow
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
     page.goto(server.address)
-    page.click("text=Why a sealed length")
+    page.click("text=Why the sealed length")
     page.click("#choices >> text=f1 sends the fence")
     assert "Step 4 f1 sends the fence of s0. All" in text(page, "#spoken")
     assert page.evaluate("document.activeElement.id") == "next-title"
 
     for key in ["1", "ArrowLeft", *["ArrowRight"] * 5]:
         page.keyboard.press(key)
-    page.click("text=The primary once it has closed")
+    page.click("text=The primary once it is fenced")
     assert text(page, ".why").startswith("Right.")
 
     page.click("text=What if f1 recorded its counter?")
@@ -172,7 +172,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=31")
     page.click(".flight.due")
     page.click("#menu .ahead")
-    assert "The defect: A blank store" in text(page, "#reasons")
+    assert "The defect: A store with a new disk" in text(page, "#reasons")
 
 
 @pytest.mark.parametrize(

@@ -328,6 +328,7 @@ def test_every_clause_is_in_its_chapter_word_for_word(whole):
 
         assert clause.id in page.ids
         why = re.sub(r"(?m)^(?:-|\d+\.) ", "", clause.why)  # the browser draws a list's marks
+        why = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1", why)  # and only the words of a link
         assert (clause.sentence + why).translate(plain) in page.words.translate(plain)
 
 
