@@ -12,6 +12,9 @@ with today's roles, so a change that they can notice, such as a new field in a m
 program, breaks them. No record can help there: the row then says that the change needs a new
 revision before it is released.
 
+The default patches were chosen because the proof accepts them as they are. After most other correct
+changes, `make record` stops at the proof, which asks for a new guarantee or for `--assume-uniform`.
+
 The copies share one cache, so only the first pays for the protocols that no patch changes.
 """
 
@@ -28,10 +31,9 @@ from bench.checkouts import ROOT
 from bench.pinned_patches import PatchError, change_rules
 
 CHANGES = (
-    ROOT
-    / "tests/data/earlier_changes/correct-settled-primary-seals.patch",  # a message's new field
-    ROOT / "tests/data/design_changes/correct-new-message.patch",
-    ROOT / "tests/data/design_changes/correct-seal-at-median.patch",
+    ROOT / "tests/data/blind_changes/correct-brief-views-for-commands.patch",  # a new field
+    ROOT / "tests/data/blind_changes/correct-locate-in-short-copy.patch",
+    ROOT / "tests/data/earlier_changes/correct-drop-view-at-refusal.patch",
 )
 TESTS = (
     # Revisions.
