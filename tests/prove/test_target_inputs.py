@@ -13,7 +13,7 @@ from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.prove.branches import branches_of
 from malachi_model.checker.prove.paths import Explorer
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.target import last_proof, names, narrowing
+from malachi_model.checker.prove.target import last_proof, names, narrowing, typed
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
@@ -25,9 +25,10 @@ from malachi_model.checker.prove.target.uniformity import bounded_parts, bounded
 from malachi_model.reference import target
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import store, values
-from malachi_model.reference.target.messages import Status
+from malachi_model.reference.target.messages import Status, Unavailable
 from malachi_model.reference.target.ring import owner_of
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal
 from tests.support.target_edits import edited
 
 
@@ -142,6 +143,16 @@ def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
 
     assert result["unknown"] is None
     assert {law["verdict"] for law in result["laws"]} == {"proved"}
+
+
+def test_a_copy_of_a_refusal_does_not_take_the_place_of_the_imported_one():
+    """Loading a frozen revision or the recorded rules defines such classes."""
+    twin = type("Unavailable", (Refusal,), {"__module__": Unavailable.__module__})
+
+    found = typed.alternatives.__wrapped__(Refusal)
+
+    assert Unavailable in found
+    assert twin not in found
 
 
 def test_the_names_and_keys_of_the_proof_fall_where_it_says():

@@ -3,6 +3,7 @@
 `arbitrary` and `listings` add the types that have an invariant or need a stand-in.
 """
 
+import sys
 from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -222,8 +223,13 @@ def alternatives(hint: Hint) -> tuple[Hint, ...]:
     return tuple(sorted(kinds, key=lambda kind: kind is not NoneType))
 
 
+def _is_imported(kind: type) -> bool:
+    return getattr(sys.modules.get(kind.__module__), kind.__name__, None) is kind
+
+
 def _refusals(base: type) -> tuple[type, ...]:
-    # A dataclass with slots is made twice, and only the second class is in use.
+    # A dataclass with slots is made twice, and a loaded copy of the rules makes it once more. Only
+    # the class that the imported module has under that name is in use.
     subclasses: list[type] = base.__subclasses__()
-    kinds = {(kind.__module__, kind.__name__): kind for kind in subclasses}
-    return tuple(each for kind in kinds.values() for each in (kind, *_refusals(kind)))
+    kinds = [kind for kind in subclasses if _is_imported(kind)]
+    return tuple(each for kind in kinds for each in (kind, *_refusals(kind)))
