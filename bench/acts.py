@@ -12,7 +12,7 @@ from multiprocessing import get_context
 from typing import NamedTuple
 
 from bench.race import machine
-from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.commands.core.check_selection import scopes_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.distribution.search_parts import Part, split_search
 

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 
 from bench.checkouts import ROOT, Checkout
 from bench.pinned_patches import patched
-from malachi_model.checker.commands.core.check_run import recorded_states
+from malachi_model.checker.commands.core.check_searches import recorded_states
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 

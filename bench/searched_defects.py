@@ -11,7 +11,7 @@ import re
 from dataclasses import replace
 
 from bench.target_defects import watching
-from malachi_model.checker.commands.core.check_run import recorded_states
+from malachi_model.checker.commands.core.check_searches import recorded_states
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.nodes import Roles

@@ -13,7 +13,7 @@ import pytest
 
 from bench.cache import result
 from bench.checkouts import Checkout, commit_all
-from malachi_model.checker.commands.core import check_report, check_run
+from malachi_model.checker.commands.core import check_report, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.support.exits import Exit
@@ -218,7 +218,7 @@ def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy, golden):
 def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys):
     laws = replace(below(2), name="own"), replace(below(4), name="hidden")
     scope = Scope("counters", "", lambda: counters(5, laws=laws), level=Level.QUICK)
-    monkeypatch.setattr(check_run, "SCOPES", (scope,))
+    monkeypatch.setattr(check_selection, "SCOPES", (scope,))
 
     assert run(["check", "-v", "--without", "own"]) == Exit.BROKEN
     said = capsys.readouterr().out
@@ -247,7 +247,7 @@ def default_check(monkeypatch, *options, **worlds):
         for at, (name, build) in enumerate(worlds.items())
     ]
     scopes.sort(key=lambda each: each.name)
-    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr(check_selection, "SCOPES", scopes)
     monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
     monkeypatch.setattr(REQUEST, "is_made", False)
     monkeypatch.setattr(changed_sizes, "_baseline_commits", list)
@@ -311,7 +311,8 @@ with old_functions(edits) as names:
 
 def test_scopes_that_ran_an_edited_function_go_first_when_all_verdicts_are_outdated(copy):
     program = """
-from checker.commands.core.check_run import job_of, scopes_named
+from checker.commands.core.check_searches import job_of
+from checker.commands.core.check_selection import scopes_named
 from checker.model.scopes.parallel_searches import Searches
 with Searches() as searches:
     jobs = [*map(job_of, scopes_named(NAMES))]

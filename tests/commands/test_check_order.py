@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_searches, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.report import expectations
@@ -28,9 +28,11 @@ def scope(name, most, limit=999, states=None):
 @pytest.fixture
 def check(monkeypatch, capsys):
     def checked(scopes, *arguments):
-        monkeypatch.setattr(check_run, "SCOPES", scopes)
-        monkeypatch.setattr(check_run, "scope_named", {each.name: each for each in scopes}.get)
-        monkeypatch.setattr(check_run, "SLACK", 0)
+        monkeypatch.setattr(check_selection, "SCOPES", scopes)
+        monkeypatch.setattr(
+            check_selection, "scope_named", {each.name: each for each in scopes}.get
+        )
+        monkeypatch.setattr(check_searches, "SLACK", 0)
         monkeypatch.setattr(expectations, "expected_records", list)
         monkeypatch.setattr(changed_sizes, "state_change_lines", lambda it, _: (f"<{it.name}>",))
         return run(["check", "--workers", "1", *arguments]), *capsys.readouterr()
@@ -91,7 +93,7 @@ def test_a_changed_size_is_explained_only_if_no_invariant_breaks(check, names, l
 def test_the_search_for_new_and_lost_states_has_a_time_limit(monkeypatch):
     monkeypatch.setattr(changed_sizes, "MOST_SECONDS", 0)
     monkeypatch.setattr(changed_sizes, "_baseline_commits", lambda: [None])
-    named = check_run.scope_named("overlap")
+    named = check_selection.scope_named("overlap")
 
     (said,) = changed_sizes.state_change_lines(replace(named, size=Size(1, 1, 1)), named.size)
 

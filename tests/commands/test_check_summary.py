@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.core.check_report import WIDTH, known_finding_hint, names_line
 from malachi_model.checker.commands.core.check_summary import passed_lines
 from malachi_model.checker.commands.main import run
@@ -39,8 +39,12 @@ def check(monkeypatch, capsys):
 
     def checked(scopes, *arguments, records=()):
         scopes = [scope_named(each) if isinstance(each, str) else each for each in scopes]
-        monkeypatch.setattr(check_run, "SCOPES", [replace(it, level=Level.QUICK) for it in scopes])
-        monkeypatch.setattr(check_run, "scope_named", {each.name: each for each in scopes}.get)
+        monkeypatch.setattr(
+            check_selection, "SCOPES", [replace(it, level=Level.QUICK) for it in scopes]
+        )
+        monkeypatch.setattr(
+            check_selection, "scope_named", {each.name: each for each in scopes}.get
+        )
         monkeypatch.setattr(
             expectations, "expected_records", lambda: [*map(expectations.expectation_of, records)]
         )

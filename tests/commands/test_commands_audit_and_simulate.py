@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
@@ -21,7 +21,7 @@ from tests.support.toy_models import diners, locked_box, relay
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Let every scope name stand for one model."""
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 
 
 def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:

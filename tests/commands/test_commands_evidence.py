@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from junitparser import JUnitXml
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_run, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import prove as proving
 from malachi_model.checker.model.defects.defects import defect_named
@@ -28,7 +28,7 @@ def offer(monkeypatch, *models, size=None):
         Scope(f"s{at}", "", lambda model=model: model, size, Level.DEEP)
         for at, model in enumerate(models)
     ]
-    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr(check_selection, "SCOPES", scopes)
     monkeypatch.setattr(expectations, "expected_records", list)
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.formatting import format_one_range
@@ -66,7 +66,7 @@ def test_a_bare_search_takes_what_is_offered_and_lists_the_others(
 ) -> None:
     found = [scope_named(name) for name in (SMALL, "settling", "split", "merge")]
     scopes = tuple(replace(each, level=Level.QUICK) for each in found if each is not None)
-    monkeypatch.setattr(check_command, "SCOPES", scopes)
+    monkeypatch.setattr(check_selection, "SCOPES", scopes)
 
     code = run(SYMBOLIC)
 
@@ -82,7 +82,7 @@ def test_a_broken_law_comes_with_numbers_and_a_story(
     """[PRD-23] The defect D19, told with the least numbers that show it."""
     build = FAULTS["D19"].build
     scope = Scope("batches", "with a defect", build, show=format_one_range)
-    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 
     code = run([*SYMBOLIC, "batches", "--format", "text"])
 

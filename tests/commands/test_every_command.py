@@ -122,9 +122,9 @@ def shorten_mutants(monkeypatch):
 
 def shorten_prove(monkeypatch):
     """Prove one step."""
-    prove = import_module(f"{COMMANDS}.proofs.prove")
-    every = prove.obligations
-    monkeypatch.setattr(prove, "obligations", lambda *given: {STEP: every(*given)[STEP]})
+    obligation_runs = import_module(f"{COMMANDS}.proofs.obligation_runs")
+    every = obligation_runs.obligations
+    monkeypatch.setattr(obligation_runs, "obligations", lambda *given: {STEP: every(*given)[STEP]})
 
 
 SHORTEN = {"draw": shorten_draw, "mutants": shorten_mutants, "prove": shorten_prove}

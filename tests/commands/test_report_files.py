@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_ci, check_run
+from malachi_model.checker.commands.core import check_ci, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, MOST_BYTES
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
@@ -70,7 +70,7 @@ def test_a_rule_that_exits_does_not_choose_the_exit_code(monkeypatch):
     def build():
         raise SystemExit(0)
 
-    monkeypatch.setattr(check_run, "SCOPES", (Scope("toy", "", build, level=Level.QUICK),))
+    monkeypatch.setattr(check_selection, "SCOPES", (Scope("toy", "", build, level=Level.QUICK),))
     monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
 
     assert run(["check"]) != Exit.OK

@@ -10,6 +10,7 @@ from inspect import signature
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs import prove as command
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import REFERENCE
@@ -305,7 +306,7 @@ def test_a_head_that_follows_its_sealed_segment_is_refuted():
 @pytest.mark.slow
 def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, golden):
     steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
-    monkeypatch.setattr(command, "STEPS", steps)
+    monkeypatch.setattr(obligation_runs, "STEPS", steps)
     arguments = ["prove", "--mode", "raft", "--segments", "1", "--jobs", "1"]
 
     assert run(arguments) == Exit.BROKEN

@@ -104,7 +104,7 @@ def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(c
 def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
     rolling, line = "reference/rolling.py", "if front is None: return ()"
     program = """
-from malachi_model.checker.commands.proofs.prove import with_untried_edits
+from malachi_model.checker.commands.proofs.obligation_runs import with_untried_edits
 from malachi_model.checker.prove.proof_run import Proofs, ProofSetup, obligations
 asked = ProofSetup(segments=1)
 proofs = Proofs(asked, asked.rules(None))

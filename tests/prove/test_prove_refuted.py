@@ -10,8 +10,9 @@ import cvc5
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.proofs import prove as command
-from malachi_model.checker.commands.proofs.prove import ProofOutcome, print_authoritative_report
+from malachi_model.checker.commands.proofs import obligation_runs
+from malachi_model.checker.commands.proofs.outcome import ProofOutcome
+from malachi_model.checker.commands.proofs.reports import print_authoritative_report
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.findings.findings import as_remedy
 from malachi_model.checker.model.mechanisms.settings import World
@@ -117,7 +118,7 @@ def only(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
         def some(rules: Rules, segments: int) -> dict[str, Obligation]:
             return {name: obligations(rules, segments)[name] for name in names}
 
-        monkeypatch.setattr(command, "obligations", some)
+        monkeypatch.setattr(obligation_runs, "obligations", some)
 
     return choose
 

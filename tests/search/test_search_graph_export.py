@@ -11,7 +11,7 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
-from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -258,7 +258,7 @@ def test_dot_shows_many_parts_in_a_tooltip_and_quotes_what_it_must() -> None:
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Let every scope name stand for one model."""
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 
 
 def test_the_command_writes_json_that_keeps_to_its_schema(

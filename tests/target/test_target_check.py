@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from junitparser import JUnitXml
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_run, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target import catalogue
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
@@ -26,7 +26,7 @@ SMALL = ("client-wiping-repaired", "overlap-raft", "target-blank")
 def small_check(monkeypatch):
     """Let `check` search one small scope of each protocol, and play a few random runs."""
     scopes = [replace(scope_named(name), level=Level.QUICK) for name in SMALL]
-    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr(check_selection, "SCOPES", scopes)
     monkeypatch.setattr(expectations, "expected_records", list)
     monkeypatch.setitem(check_run.RUNS, Level.QUICK, 2)
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 3)
@@ -109,7 +109,7 @@ def test_a_counterexample_is_a_list_of_messages_and_is_saved_as_a_case(capsys, g
 
 @pytest.mark.usefixtures("small_check", "hasty")
 def test_a_failing_random_run_is_reported_like_a_scope(capsys, monkeypatch, tmp_path):
-    monkeypatch.setattr(check_run, "SCOPES", [scope_named("overlap-raft")])
+    monkeypatch.setattr(check_selection, "SCOPES", [scope_named("overlap-raft")])
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 20)
 
     code, report = reported(capsys, "--no-cache", "--out", str(tmp_path))
@@ -128,7 +128,7 @@ def test_after_an_edit_of_a_role_the_target_is_tried_first(capsys, monkeypatch):
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 0)
     names = ("overlap-raft", "target-reader", "target-retry")
     scopes = [replace(scope_named(name), level=Level.QUICK) for name in names]
-    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr(check_selection, "SCOPES", scopes)
 
     code, report = reported(capsys, "-x", "--no-cache")
 

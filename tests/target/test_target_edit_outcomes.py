@@ -12,7 +12,7 @@ from junitparser import JUnitXml
 from bench.checkouts import Checkout
 from bench.design_changes import PATCHES, outcome_of
 from bench.pinned_patches import patched
-from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.core import check_run, check_selection, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
@@ -35,9 +35,9 @@ SAME_FENCES = FENCES.replace("disk", "replica")
 RARE_GUARD = f"    if segment.moves > 1000:\n        return ()\n{FENCES}"
 SMALL_CHECK = f"""
 import sys
-from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.core import check_selection, protocols
 from malachi_model.checker.commands.main import run
-check_run.SCOPES = [check_run.scope_named("{SCOPE}")]
+check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
 protocols.TARGET_RUNS[protocols.Level.QUICK] = int(sys.argv[1])
 sys.exit(run(sys.argv[2:]))
 """
@@ -46,7 +46,7 @@ sys.exit(run(sys.argv[2:]))
 @pytest.fixture
 def record_fences(monkeypatch, tmp_path):
     """Make the check small, and return a function that makes `closing.fences` an edit."""
-    monkeypatch.setattr(check_run, "SCOPES", [scope_named(SCOPE)])
+    monkeypatch.setattr(check_selection, "SCOPES", [scope_named(SCOPE)])
     monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
     monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)

@@ -12,7 +12,7 @@ from unittest.mock import ANY
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.shared_check import ScopeSearch
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
@@ -585,14 +585,14 @@ def test_each_default_scope_gives_up_if_an_edit_makes_it_huge():
 
 
 def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
-    (named,) = check_run.scopes_named(["target-service"])
+    (named,) = check_selection.scopes_named(["target-service"])
     small = replace(named, default_limit=10)
-    monkeypatch.setattr(check_run, "SCOPES", [small])
-    monkeypatch.setattr(check_run, "scope_named", lambda _: small)
+    monkeypatch.setattr(check_selection, "SCOPES", [small])
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: small)
     given = {"symmetry": False, "resume": False, "checkpoint": None}
     on_a_worker = ScopeSearch(named.name, (), given, max_states=100, max_seconds=None)
 
-    (unnamed,) = check_run.scopes_named([])
+    (unnamed,) = check_selection.scopes_named([])
 
     assert (named.default_limit, named.build().most_states) == (2_000_000, None)
     assert search(unnamed.build()).has_given_up

@@ -9,7 +9,7 @@ from zipfile import ZipFile
 import pytest
 
 from bench.checkouts import ROOT
-from malachi_model.checker.commands.core import check_run, protocols
+from malachi_model.checker.commands.core import check_run, check_selection, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.model.scopes.scope_types import Level
@@ -213,7 +213,7 @@ def check(monkeypatch, capsys):
         monkeypatch.setitem(runs, Level.QUICK, 4)
 
     def small_check(scope, *options):
-        monkeypatch.setattr(check_run, "SCOPES", [scope_named(scope)])
+        monkeypatch.setattr(check_selection, "SCOPES", [scope_named(scope)])
         words = ["check", "--no-cache", "--no-proof", "--workers", "1", "--format", "json"]
         code = run([*words, *options])
         out, err = capsys.readouterr()

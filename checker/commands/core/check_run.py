@@ -1,15 +1,24 @@
 """A run of `malachi-model check`: its searches, and the order in which they are reported."""
 
-import math
-from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, replace
-from functools import partial
-from types import MappingProxyType
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.commands.core import check_report, check_summary, check_text
+from malachi_model.checker.commands.core import (
+    check_recording,
+    check_report,
+    check_text,
+)
 from malachi_model.checker.commands.core.check_report import detail_lines
+from malachi_model.checker.commands.core.check_searches import (
+    job_of,
+    progress_callback,
+    recorded_states,
+    search_kinds,
+    search_options_for,
+)
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.protocols import (
     PROTOCOLS,
@@ -22,172 +31,38 @@ from malachi_model.checker.commands.error_reports import show_error
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import may_harm_more, record_counts
-from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
-from malachi_model.checker.model.scopes.scopes import (
-    ALL_SCOPES,
-    IN_FILE,
-    no_such_scope,
-    repaired_scope,
-    scope_named,
-)
+from malachi_model.checker.model.scopes.scope_types import Scope, Size
 from malachi_model.checker.model.scopes.sizes import record_sizes
-from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.search.audit import audit
-from malachi_model.checker.search.compiled.memory import resident_bytes
-from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     Limits,
     OutOfTimeError,
-    Progress,
-    ProgressFun,
     Report,
     Trace,
 )
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
-from malachi_model.checker.support.checkouts import CHECKED
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.wording import DataFileError, counted
+from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
-    current_sources,
     edited_files,
-    record_rules,
 )
-from malachi_model.checker.versions.snapshots import Snapshot
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.random_runs import Playing
     from malachi_model.checker.model.sampling.campaign import Sample
     from malachi_model.checker.report.expectations import ExpectedSearch
 
-SCOPES = ALL_SCOPES
-"""The scopes from which a check takes those of its level."""
 EARLY_SHARE = 0.4
 """With `--fail-fast`, this share of the runs near an edit may come before all else."""
-GROWTH, SLACK = 2, 2_000
-"""A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
-
-
-def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
-    """Validate and return the options for searching a model, and create any checkpoint folder."""
-    if given["symmetry"] and not model.symmetries:
-        raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
-    if given["resume"] and given["checkpoint"] is None:
-        raise CommandError("--resume needs a checkpoint: give its folder with --checkpoint")
-    if given["symmetry"] and given["reduction"]:
-        raise CommandError("--symmetry and --reduction do not go together: take one of them")
-    if given["checkpoint"] is not None:
-        output.make_folder(given["checkpoint"])
-    return Options(expected_states=expected_states, warn=complain, **given)
-
-
-def scopes_named(
-    names: Sequence[str], level: Level = Level.QUICK, *, reads_files: bool = False
-) -> tuple[Scope, ...]:
-    """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
-    if not names:
-        return tuple(with_default_limit(each) for each in SCOPES if each.is_searched_at(level))
-    chosen: dict[str, Scope] = {}
-    for name in names:
-        for scope in _scopes_meant_by(name, reads_files=reads_files):
-            if (earlier := chosen.setdefault(scope.name, scope)).file != scope.file:
-                both = f"{earlier.file} and {scope.file}"
-                raise CommandError(f"{both} both have a scope {scope.name}: rename one")
-    return tuple(chosen.values())
-
-
-def with_default_limit(scope: Scope) -> Scope:
-    """Return a scope as a check searches it if the user has named none."""
-    if scope.default_limit is None:
-        return scope
-    return replace(scope, build=partial(_build_limited, scope.build, scope.default_limit))
-
-
-def _build_limited(build: Callable[[], Model], most_states: int) -> Model:
-    return replace(build(), most_states=most_states)
-
-
-def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
-    if reads_files and (in_file := IN_FILE.fullmatch(name)):
-        from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
-
-        return [each.scope for each in definitions_in(*in_file.groups())]
-    scope = scope_named(name)
-    if scope is None:
-        raise CommandError(no_such_scope(name))
-    return [scope]
-
-
-def with_repairs(
-    repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
-) -> tuple[Scope, ...]:
-    """Return the scopes with the given repairs, and warn where a repair must be left out.
-
-    If the user named no scopes, keep only the scopes that run a script of acts.
-    """
-    names = []
-    for scope in scopes:
-        if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
-            name, refusing = repaired_scope(scope, repairs)
-            names.append(scope.argument_for(name))
-            if refusing:
-                complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
-    return scopes_named(names, reads_files=True)
-
-
-def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
-    """Return whether all repairs that a scope already has are among the requested repairs."""
-    return naming.parse_name(scope.name).repairs <= {*repairs}
-
-
-def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-    """Return the scopes without the named invariants. Raises an error for an unknown name."""
-    from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
-
-    known = set(all_invariants())
-    if not known.issuperset(laws):
-        known.update(*(law_names_of(scope.build()) for scope in scopes))
-    for law in laws:
-        if law not in known:
-            raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
-    return tuple(
-        replace(scope, build=partial(build_skipping, scope.build, laws), without=laws)
-        for scope in scopes
-    )
-
-
-def recorded_states(scope: Scope) -> float:
-    """Return the recorded number of states of a scope; infinity if there is none.
-
-    An uncut scope has none. It gets a place among the others by about how long it takes.
-    """
-    if scope.is_uncut and scope.is_moderate:
-        return PLAIN_STATES if scope.is_generated else PLAIN_STATES + 1
-    return scope.size.states if scope.size else math.inf
-
-
-def job_of(scope: Scope, *, is_bounded: bool = False) -> Job:
-    """Return the job that searches a scope on one core.
-
-    With `is_bounded`, the search stops if the scope grows far past its recorded size.
-    """
-    most = GROWTH * scope.size.states + SLACK if is_bounded and scope.size else None
-    is_small = recorded_states(scope) <= PLAIN_STATES
-    return Job(scope.build, scope.name, is_small, most, is_cached=not scope.is_one_run)
-
-
-def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
-    """Return "scope", "defect" or "finding" for each search: the scopes first, then `records`."""
-    return ["scope"] * len(scopes) + [record.kind for record in records]
 
 
 @dataclass(slots=True)
@@ -225,7 +100,7 @@ class CheckRun(CheckState):
 
         What can break an invariant comes first, and what only explains a changed size last.
         """
-        self.prepare_records()
+        check_recording.prepare_records(self)
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
         self.find_edit()
@@ -256,13 +131,6 @@ class CheckRun(CheckState):
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
         self.prove_edit()
-
-    def prepare_records(self) -> None:
-        """Take the snapshot for `--record`, and do what `--record-rules` asks for."""
-        if self.is_recording:
-            self.snapshot = Snapshot([f"{folder}/**/*.py" for folder in CHECKED])
-        if self.records_rules:
-            record_rules(current_sources())
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
         """Search the scopes and play the random runs in workers, and store the results.
@@ -333,29 +201,6 @@ class CheckRun(CheckState):
         """Try the proof of an edit, outside the cache's watch of the rules."""
         if self.edit_check is not None and not (self.skips_proof or REQUEST.is_made):
             self.edit_check.prove(self.given["workers"])
-
-    def accept_rules(self) -> None:
-        """Record the rules, if every protocol that their edit concerns has tried it."""
-        assert self.snapshot is not None, "the check is recording"
-        passed = [each for each in PROTOCOLS if self.campaigns.has_passed(each)]
-        if not passed or self.edit_outcome in {"not exercised", "unfinished"}:
-            return
-        untried = [
-            protocol.name
-            for protocol in PROTOCOLS
-            if self.edit and protocol.is_concerned(self.edit) and protocol not in passed
-        ]
-        if untried:
-            complain(
-                f"the rules are not recorded, because the {' and the '.join(untried)} protocol"
-                " did not try the edit: run `malachi-model check --record`"
-            )
-        elif self.edit_check is not None and any(report.stopped_by for _, report in self.reports):
-            complain("the rules are not recorded, as a search did not end: --record-rules does it")
-        else:
-            record_rules(self.snapshot.rules)
-            if self.edit_check is not None:
-                self.edit_check.is_recorded = True
 
     def edited_protocols(self) -> list[Protocol]:
         """Return the protocols whose own sources are edited."""
@@ -555,20 +400,9 @@ class CheckRun(CheckState):
 
     def record_results(self) -> None:
         """Write the numbers of all scopes, unless anything failed; then conclude each scope."""
-        has_failed = self.is_broken or self.error is not None or Exit.BROKEN in self.exits
-        if has_failed:
-            complain("nothing is recorded, because the check has failed")
-        elif REQUEST.is_made and (are_rules_edited() or self.edit_check):
-            complain("nothing is recorded, because the check of the edited rules was interrupted")
-            has_failed = True
-        elif saved := self.snapshot and self.snapshot.changed_file():
-            complain(f"nothing is recorded, because {saved} changed during the check: run it again")
-            self.exits.append(Exit.UNFINISHED)
-            has_failed = True
-        elif warning := [*check_summary.added_harm_lines(self.reports, is_whole=True)]:
-            complain(warning[0], warning[1:])
+        has_failed = check_recording.refuses_to_record(self)
         if not has_failed:
-            self.accept_rules()
+            check_recording.accept_rules(self)
         for at, (scope, report) in enumerate(self.reports):
             if not has_failed and record_sizes({scope.name: report}):
                 size = Size(report.states, report.transitions, report.depth)
@@ -672,79 +506,15 @@ class CheckRun(CheckState):
         return check_text.report_lines(self, skipped, self.notices())
 
 
-class SymbolicRun(CheckRun):
-    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
+if not TYPE_CHECKING:
 
-    refused: Mapping[str, str] = MappingProxyType({})
-    """For each scope that cannot be searched symbolically, the reason."""
-
-    def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
-        """Return the symbolic form of each scope that has one; store the others in `refused`.
-
-        If the user named the scopes, one without a symbolic form raises CommandError instead.
-        """
-        from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
-
-        self.refused = {
-            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
+    def __getattr__(name: str) -> object:
+        """Find the released names that other modules define; one of them imports this module."""
+        homes = {
+            "SymbolicRun": "check_symbolic",
+            "scopes_named": "check_selection",
+            "with_repairs": "check_selection",
         }
-        for name, why in self.refused.items() if are_named else ():
-            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
-        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
-
-    @property
-    def can_use_cache(self) -> bool:
-        """Always False: a symbolic search never uses a cached report."""
-        return False
-
-    def search_scope(self, scope: Scope, show: Show | None) -> Report:
-        """Search a scope symbolically, store the details in `seen`, and return its report."""
-        from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
-
-        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))
-        found = search_all_integers(scope.build(), limits, self.given["memory"])
-        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
-        return check_report.with_milder_verdict(scope, found.report)
-
-    def prints_at_once(self, _scope: Scope) -> bool:
-        """Return True: each result is printed as soon as its search ends."""
-        return True
-
-    def exit_code_for(self, _scope: Scope, report: Report) -> Exit:
-        """Return the exit code for one search; there is no recorded size to compare."""
-        return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
-
-    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
-        """Yield the text report of one scope, with each invariant if details were requested."""
-        is_whole = self.is_verbose or self.is_named
-        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
-
-    def extra_json(self) -> dict[str, object]:
-        """Return the additional fields of the JSON report."""
-        refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
-        return {"data": "symbolic", "refused": refused}
-
-    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """Yield lines on the scopes that were not searched, and the totals."""
-        yield from (f"{scope.name}: not searched" for scope in skipped)
-        for why in dict.fromkeys(self.refused.values()):
-            names = ", ".join(name for name, each in self.refused.items() if each == why)
-            yield f"not offered: {names}: {why}"
-        states = counted(sum(report.states for _, report in self.reports), "symbolic state")
-        totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
-        yield f"{self.verdict}: {', '.join(totals)}"
-
-
-def progress_callback(show: Show | None, name: str) -> ProgressFun | None:
-    """Return a callback that shows the progress of the named search; None if `show` is None."""
-    return None if show is None else lambda far: show(progress_text(name, far))
-
-
-def progress_text(name: str, progress: Progress) -> str:
-    """Return the progress line for a running search."""
-    speed = progress.states / progress.seconds if progress.seconds > 0 else 0
-    return (
-        f"{name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "
-        f"frontier {progress.frontier:,}, {progress.rule_calls:,} calls of rules, "
-        f"{progress.hit_share:.2%} table hits, {resident_bytes() >> 20:,} MB"
-    )
+        if name not in homes:
+            raise AttributeError(name)
+        return getattr(import_module(f"{__package__}.{homes[name]}"), name)

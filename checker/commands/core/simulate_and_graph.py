@@ -10,7 +10,7 @@ from click.core import ParameterSource
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.check_report import edit_lines
-from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
+from malachi_model.checker.commands.core.check_selection import scopes_named, with_repairs
 from malachi_model.checker.commands.core.protocols import (
     DOCUMENTED,
     TARGET,

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from malachi_model.checker.commands.core import check_run
-from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.commands.core import check_run, check_searches, check_selection
+from malachi_model.checker.commands.core.check_selection import scopes_named
 from malachi_model.checker.commands.core.random_runs import Playing
 from malachi_model.checker.model.sampling.campaign import Sample
 from malachi_model.checker.model.scopes.naming import settings_named
@@ -74,9 +74,11 @@ class ScopeSearch:
     def report(self, show: Show | None) -> Report | None:
         """Search on one core and return the report; None if the depth exceeds `steps`."""
         scopes = scopes_named([self.name])
-        (scope,) = check_run.without_invariants(self.without, scopes) if self.without else scopes
+        (scope,) = (
+            check_selection.without_invariants(self.without, scopes) if self.without else scopes
+        )
         if not self.is_named:
-            scope = check_run.with_default_limit(scope)
+            scope = check_selection.with_default_limit(scope)
         model = self.part.narrow(scope.build()) if self.part else scope.build()
 
         def progress(far: Progress) -> None:
@@ -84,7 +86,7 @@ class ScopeSearch:
             if self.steps is not None and far.layer > self.steps:
                 raise TooDeepError
             if show is not None:
-                show(check_run.progress_text(str(self), far))
+                show(check_searches.progress_text(str(self), far))
 
         expected = scope.size.states if scope.size else None
         try:
@@ -93,7 +95,9 @@ class ScopeSearch:
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
                 progress=progress,
-                options=check_run.search_options_for(model, expected, self.given | {"workers": 1}),
+                options=check_searches.search_options_for(
+                    model, expected, self.given | {"workers": 1}
+                ),
             )
         except TooDeepError:
             return None
@@ -188,7 +192,9 @@ class SharedRun(check_run.CheckRun):
         self.refuse_conflicting_options(scopes)
         if self.shard is None:
             return tuple(scopes)
-        by_size = sorted(scopes, key=lambda each: (-check_run.recorded_states(each), each.name))
+        by_size = sorted(
+            scopes, key=lambda each: (-check_searches.recorded_states(each), each.name)
+        )
         units: list[tuple[str, Part | None]] = []
         for scope in by_size:
             parts = self.parts_of(scope, self.shard.total)
@@ -270,7 +276,7 @@ class SharedRun(check_run.CheckRun):
         if self.scheduler is None:
             yield from check_run.CheckRun.run_searches(self, scopes, records, samples)
             return
-        jobs = [*map(check_run.job_of, scopes), *(each.job for each in records)]
+        jobs = [*map(check_searches.job_of, scopes), *(each.job for each in records)]
         searches: list[ScopeSearch | RecordSearch] = [*map(self.search_request, scopes)]
         searches += [RecordSearch(each.name) for each in records]
         stored = [self.searches.cached_report(job) if self.can_use_cache else None for job in jobs]
@@ -279,7 +285,7 @@ class SharedRun(check_run.CheckRun):
         batches = group_jobs(jobs, left)
         tasks = [SearchBatch(tuple(searches[at] for at in batch)) for batch in batches]
         with progress_line() as show:
-            count = ProgressCount(show, TaskCounts(check_run.search_kinds(scopes, records)))
+            count = ProgressCount(show, TaskCounts(check_searches.search_kinds(scopes, records)))
             count.add(at for at, report in enumerate(stored) if report is not None)
             with closing(
                 self.scheduler.run_all(SearchBatch.run_searches, tasks, count.show_progress)

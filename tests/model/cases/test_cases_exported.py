@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
@@ -267,7 +267,7 @@ def test_a_search_keeps_what_breaks_a_law(
 ) -> None:
     model = fencecore(2, 2, 2, has_defect=True)
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 
     code = run([*command, "--out", str(tmp_path)])
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
+from malachi_model.checker.commands.core.check_selection import scopes_named, with_repairs
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.holes import OPENINGS

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.scopes import counts, sizes
@@ -53,7 +53,7 @@ def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     record, monkeypatch, capsys, golden
 ):
     weaker = replace(SCOPE, build=lambda: build_without_laws(SCOPE.build, [LAW]))
-    monkeypatch.setattr(check_run, "scope_named", lambda _: weaker)
+    monkeypatch.setattr(check_selection, "scope_named", lambda _: weaker)
     before = record.read_text().splitlines()
 
     assert run(["check", NAME]) == Exit.BROKEN

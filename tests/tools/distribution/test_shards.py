@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.shared_check import RecordSearch, ScopeSearch, SharedRun
 from malachi_model.checker.model.defects.seeding import model_with
@@ -103,7 +103,7 @@ def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one
 
     for listed, code in ((holes, Exit.OK), ((*holes, "closed-head"), Exit.BROKEN)):
         found = (replace(scope, findings=listed),)
-        monkeypatch.setattr(check_run, "scopes_named", lambda *_, found=found, **__: found)
+        monkeypatch.setattr(check_selection, "scopes_named", lambda *_, found=found, **__: found)
         ended, report = reported(capsys, "check", scope.name, "--parts=3", "--workers=1")
         assert (ended, report["scopes"][0]["but_for"]) == (code, list(holes))
     assert "closed-head is listed" in report["scopes"][0]["problem"]
@@ -135,7 +135,7 @@ def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, mon
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("total", [1, 3, 20])
 def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
-    scopes, dealt = (*check_run.scopes_named([]), scope_named(LARGE)), Counter()
+    scopes, dealt = (*check_selection.scopes_named([]), scope_named(LARGE)), Counter()
 
     for number in range(1, total + 1):
         one = SharedRun("json", GIVEN, None, None, has_records=True, shard=Shard(number, total))
@@ -157,9 +157,11 @@ def test_a_worker_finds_a_defect_by_its_name():
 @pytest.mark.slow
 def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatch):
     strict = "open-rolled:acts=2,faults=0"
-    named = check_run.scope_named
+    named = check_selection.scope_named
     broken = replace(named(strict), build=lambda: model_with(strict, {}))
-    monkeypatch.setattr(check_run, "scope_named", lambda it: broken if it == strict else named(it))
+    monkeypatch.setattr(
+        check_selection, "scope_named", lambda it: broken if it == strict else named(it)
+    )
     arguments = ("check", LARGE, strict, "fencecore-1-1-1", "--workers=1")
 
     code, whole = reported(capsys, *arguments)

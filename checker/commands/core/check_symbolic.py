@@ -1,0 +1,80 @@
+"""`check --data symbolic`: searches in which batch sizes and byte counts are unknowns."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from types import MappingProxyType
+
+from malachi_model.checker.commands.core import check_report
+from malachi_model.checker.commands.core.check_run import CheckRun
+from malachi_model.checker.commands.core.check_searches import progress_callback
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
+from malachi_model.checker.search.report import (
+    Limits,
+    Report,
+)
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import Show
+from malachi_model.checker.support.wording import counted
+
+
+class SymbolicRun(CheckRun):
+    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
+
+    refused: Mapping[str, str] = MappingProxyType({})
+    """For each scope that cannot be searched symbolically, the reason."""
+
+    def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Return the symbolic form of each scope that has one; store the others in `refused`.
+
+        If the user named the scopes, one without a symbolic form raises CommandError instead.
+        """
+        from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
+
+        self.refused = {
+            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
+        }
+        for name, why in self.refused.items() if are_named else ():
+            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
+        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
+
+    @property
+    def can_use_cache(self) -> bool:
+        """Always False: a symbolic search never uses a cached report."""
+        return False
+
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
+        """Search a scope symbolically, store the details in `seen`, and return its report."""
+        from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
+
+        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))
+        found = search_all_integers(scope.build(), limits, self.given["memory"])
+        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
+        return check_report.with_milder_verdict(scope, found.report)
+
+    def prints_at_once(self, _scope: Scope) -> bool:
+        """Return True: each result is printed as soon as its search ends."""
+        return True
+
+    def exit_code_for(self, _scope: Scope, report: Report) -> Exit:
+        """Return the exit code for one search; there is no recorded size to compare."""
+        return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
+
+    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
+        """Yield the text report of one scope, with each invariant if details were requested."""
+        is_whole = self.is_verbose or self.is_named
+        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+
+    def extra_json(self) -> dict[str, object]:
+        """Return the additional fields of the JSON report."""
+        refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
+        return {"data": "symbolic", "refused": refused}
+
+    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
+        """Yield lines on the scopes that were not searched, and the totals."""
+        yield from (f"{scope.name}: not searched" for scope in skipped)
+        for why in dict.fromkeys(self.refused.values()):
+            names = ", ".join(name for name, each in self.refused.items() if each == why)
+            yield f"not offered: {names}: {why}"
+        states = counted(sum(report.states for _, report in self.reports), "symbolic state")
+        totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
+        yield f"{self.verdict}: {', '.join(totals)}"

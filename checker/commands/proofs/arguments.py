@@ -1,0 +1,93 @@
+"""Validates the invariants, repairs and seeded defects that `prove` is given by name."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.defects.defects import FAULTS, defect_named
+from malachi_model.checker.prove import refuting
+from malachi_model.checker.prove.obligations import (
+    invariant_names,
+)
+from malachi_model.checker.prove.start_states import TAKEN_OUT
+from malachi_model.checker.report.explanations import searched_invariants as known_laws
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.checker.support.wording import unknown
+
+
+def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
+    """Return `repairs` except those in `without`. Raises CommandError if one is not among them."""
+    for name in without:
+        if name not in REPAIRS:
+            raise CommandError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+        if name not in repairs:
+            raise CommandError(f"--without {name} leaves out nothing: add --repaired")
+    return tuple(each for each in repairs if each not in without)
+
+
+def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
+    """Validate and return the names of the invariants that the induction must not assume."""
+    known = [law.__name__ for law in TAKEN_OUT]
+    for name in names:
+        if name not in known:
+            near = unknown("invariant", name, known)
+            if name not in invariant_names() and "did you mean" in near:
+                raise CommandError(near)
+            raise CommandError(
+                f"no invariant {name} can be left out; states can be drawn without these:"
+                f" {', '.join(known)}"
+            )
+    return frozenset(names)
+
+
+def prepare_smtlib_folder(path: Path | None) -> str | None:
+    """Prepare the folder for SMT-LIB scripts, if given. It must not hold unrelated files."""
+    return None if path is None else str(output.claim_folder(path, "smtlib"))
+
+
+def invariants_named(names: Sequence[str]) -> frozenset[str] | None:
+    """Validate and return the names of the requested invariants; None means all."""
+    known = invariant_names()
+    for name in names:
+        if name not in known:
+            raise CommandError(not_proved_message(name))
+    return frozenset(names) or None
+
+
+def not_proved_message(name: str) -> str:
+    """Return the error message for a name that is not an invariant of the proof.
+
+    The invariant may be checked only by searches, or may not exist.
+    """
+    law = known_laws().get(name)
+    if law is None:
+        return unknown("invariant", name, known_laws(), "malachi-model prove --list")
+    where = f"in {', '.join(law.scopes)}" if law.scopes else "in counterexamples"
+    return f"{name} is not proved: only the search checks it, {where}"
+
+
+def exact_defect_name(defect: str) -> str:
+    """Return a defect's exact name; raise CommandError if it is unknown or changes no rule."""
+    found = defect_named(defect)
+    if found is None:
+        raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
+    if found.name not in FAULTS or not FAULTS[found.name].changes:
+        raise _unproved_defect_error(found.name)
+    return found.name
+
+
+def covered_defect_name(defect: str) -> str:
+    """Return a defect's exact name; raise CommandError if the proof does not cover its rule."""
+    name = exact_defect_name(defect)
+    if not refuting.is_covered(name):
+        raise _unproved_defect_error(name)
+    return name
+
+
+def _unproved_defect_error(defect: str) -> CommandError:
+    """Return the error for a defect that changes nothing that the prover covers."""
+    return CommandError(
+        f"{defect} changes nothing that is proved: see its scope with malachi-model defects"
+        f" {defect}"
+    )

@@ -1,0 +1,121 @@
+"""The result of a proof: the verdict of each invariant, summed over all proof obligations."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from malachi_model.checker.prove.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.obligations import (
+    CUT,
+)
+from malachi_model.checker.prove.proof_run import Plain
+from malachi_model.checker.prove.refuting import Reach
+from malachi_model.checker.support.exits import Exit, worst
+
+
+@dataclass(slots=True)
+class InvariantRow:
+    """The proof result of one invariant, summed over all steps."""
+
+    law: str
+    clause: str
+    steps: int = 0
+    paths: int = 0
+    seconds: float = 0.0
+    verdicts: set[str] = field(default_factory=set)
+
+    @property
+    def verdict(self) -> str:
+        """The worst verdict of the invariant over all steps."""
+        order = ("refuted", "unknown", "proved")
+        return next(each for each in order if each in self.verdicts)
+
+
+class ProofOutcome:
+    """The combined result of all proof obligations."""
+
+    def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
+        self.results = results
+        self.reach = Reach({}, ())
+        """The result of searching for real runs that break the invariants whose proof failed."""
+        self.rows: dict[str, InvariantRow] = {}
+        self.refuted: list[tuple[str, Mapping[str, Any]]] = []
+        self.unknown: list[tuple[str, str]] = []
+        for result in results:
+            self._add_result(result)
+        if not (self.refuted or self.unknown):
+            self.unknown += [
+                (law, "it applied to no step") for law in wanted if law not in self.rows
+            ]
+
+    def _add_result(self, result: Mapping[str, Any]) -> None:
+        """Add one proof obligation's result to `rows`, `refuted` and `unknown`."""
+        if result["unknown"] is not None:
+            self.unknown.append((result["step"], result["unknown"]))
+        for law in result["laws"]:
+            row = self.rows.setdefault(law["law"], InvariantRow(law["law"], law["clause"]))
+            row.steps += 1
+            row.paths += law["paths"]
+            row.seconds += law["seconds"]
+            row.verdicts.add(law["verdict"])
+            if law["refuted"] is not None:
+                self.refuted.append((result["step"], law))
+            elif law["verdict"] == "unknown" and result["unknown"] is None:
+                self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
+
+    def downgrade_dependents(self, everything: "ProofOutcome") -> None:
+        """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
+
+        `everything` is the result for all invariants, including those that were not requested.
+        """
+        others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
+        failed = [everything.rows[law] for law in others]
+        failed = [row for row in failed if row.verdict != "proved"]
+        for row in self.rows.values():
+            if failed and row.verdict == "proved":
+                row.verdicts.add("unknown")
+                said = ", ".join(f"{each.law} is {each.verdict}" for each in failed)
+                self.unknown.append(
+                    (row.law, f"its proof assumes the other invariants, and {said}")
+                )
+
+    @property
+    def exit(self) -> Exit:
+        """The exit code for this result."""
+        exits = [Exit.BROKEN] if self.refuted else []
+        exits += [Exit.UNDETERMINED] if self.unknown else []
+        exits += [] if self.rows or exits else [Exit.NOTHING]
+        return worst(exits)
+
+    @property
+    def verdict(self) -> str:
+        """`proved`, `refuted` or `unknown`."""
+        if self.refuted:
+            return "refuted"
+        return "unknown" if self.unknown or not self.rows else "proved"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the result as a JSON object."""
+        return {
+            "verdict": self.verdict,
+            "steps": list(self.results),
+            "cut": [{"step": step, "why": why} for step, why in CUT.items()],
+            "reached": [
+                {
+                    "law": law,
+                    "moves": [move.label for move in trace.moves],
+                    "numbers": dict(self.reach.numbers.get(law, {})),
+                }
+                for law, trace in sorted(self.reach.traces.items())
+            ],
+            "searched": [{"world": world, "states": states} for world, states in self.reach.worlds],
+        }
+
+
+def filter_result(result: Plain, laws: frozenset[str] | None) -> Plain:
+    """Return a proof obligation's result for only the invariants `laws`; None keeps all.
+
+    All invariants are always proved and cached together.
+    """
+    found: Any = result["laws"]
+    return {**result, "laws": [law for law in found if laws is None or law["law"] in laws]}

@@ -1,0 +1,198 @@
+"""The reports of the proofs of Malachi's protocols, in the modes `authoritative` and `raft`."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.commands.proofs import durability
+from malachi_model.checker.commands.proofs.outcome import ProofOutcome
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
+from malachi_model.checker.prove.closure import SHAPE
+from malachi_model.checker.prove.durability.proof import PARTS
+from malachi_model.checker.prove.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.obligations import (
+    CUT,
+)
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup
+from malachi_model.checker.prove.refuting import Reach
+from malachi_model.checker.prove.unknown_batches import collapse_batches
+from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import say
+from malachi_model.checker.support.wording import counted
+
+
+def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
+    """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
+    rows = sorted(outcome.rows.values(), key=lambda row: row.law)
+    width = max((len(row.law) for row in rows), default=0)
+    for row in rows:
+        say(
+            f"{row.law:<{width}}  {row.clause:<7}{row.verdict:<8} {counted(row.steps, 'step'):>8}"
+            f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
+        )
+        if is_long:
+            print_step_results(outcome, row.law)
+
+
+def print_authoritative_report(
+    outcome: ProofOutcome, asked: ProofSetup, *, is_long: bool, is_verbose: bool = False
+) -> None:
+    """Print the report of the proof in the mode `authoritative`."""
+    rows = outcome.rows.values()
+    word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
+    say(f"{word}: in the mode authoritative, each step keeps {counted(len(rows), 'invariant')}.")
+    say("In that mode a frontend gets fresh metadata with each command.")
+    say("Production runs the mode raft: `malachi-model prove --repaired` is the proof for that.")
+    if is_long or is_verbose:
+        print_invariant_table(outcome, is_long=is_long)
+    for step, law in outcome.refuted:
+        print_refutation(step, law, outcome.reach)
+    told: set[tuple[str, ...]] = set()
+    for _, trace in sorted(outcome.reach.traces.items()):
+        labels = tuple(move.label for move in trace.moves)
+        if labels not in told:
+            told.add(labels)
+            print_counterexample(outcome.reach, labels, trace)
+    for what, why in outcome.unknown:
+        say(f"UNKNOWN {what}: {why}")
+    say(
+        f"bound: at most {counted(asked.segments, 'segment')}; any number of frontends, batches,"
+        " fences and reads; every integer"
+    )
+    if asked.without:
+        say(f"neither assumed nor proved: {', '.join(sorted(asked.without))}")
+    for what, why in CUT.items():
+        say(f"CUT: {what}: {why}")
+    drawing = sum(float(str(each["drawing"])) for each in outcome.results)
+    say(
+        f"time: {drawing:,.1f} s to build the start states and take the steps, once for all"
+        f" invariants; {sum(row.seconds for row in rows):,.1f} s to check"
+        f" {counted(len(rows), 'invariant')} on them (each when it was proved)"
+    )
+    shapes = sum(int(str(each["shapes"])) for each in outcome.results)
+    say(
+        f"{outcome.verdict}: {counted(len(rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(shapes, 'shape')}"
+    )
+
+
+def print_raft_report(
+    outcome: ProofOutcome, asked: ProofSetup, defect: str | None, *, is_verbose: bool
+) -> None:
+    """Print the report of the proof in the mode `raft`."""
+    repairs = asked.repairs or ()
+    durability.print_theorem(outcome.verdict, asked, defect)
+    durability.print_covered_functions(
+        durability.covered_functions(outcome.results), is_verbose=is_verbose
+    )
+    if is_verbose:
+        print_invariant_table(outcome, is_long=False)
+    durability.print_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
+    for what, why in outcome.unknown:
+        say(f"UNKNOWN {what}: {why}")
+    paths = sum(int(str(each["paths"])) for each in outcome.results)
+    say(
+        f"{outcome.verdict}: {counted(len(outcome.rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(paths, 'path')}"
+    )
+
+
+def print_step_results(outcome: ProofOutcome, law: str) -> None:
+    """Print the result of one invariant at each step."""
+    for result in outcome.results:
+        found: Any = result["laws"]
+        for each in found:
+            if each["law"] == law:
+                say(
+                    f"  {result['step']:<24} {result['shapes']:>7,} shapes"
+                    f" {each['paths']:>7,} paths  {each['verdict']:<8} {each['seconds']:>7.1f} s"
+                )
+
+
+def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
+    """Print a step that breaks an invariant, with the state before it and what it changes.
+
+    Also print whether a run from the initial state reaches such a violation.
+    """
+    told = law["refuted"]
+    say(f"REFUTED {law['law']} [{law['clause']}] at {step}")
+    say("  before:")
+    for line in told["before"]:
+        say(f"    {line}")
+    say(f"  {told['label']}:")
+    for line in told["changes"] or ["nothing changes"]:
+        say(f"    {line}")
+    if law["law"] in LAW_NAMES:
+        say("  whoever reads this with that budget is answered so")
+        return
+    if law["law"] == SHAPE:
+        say("  no step is proved from the state after it, so the induction is not closed")
+        return
+    trace = reach.traces.get(law["law"])
+    if trace is not None:
+        steps = counted(len(trace.moves), "step")
+        say(f"  reached: a run of {steps} from the start violates this invariant, see below")
+    else:
+        states = ", ".join(f"{count:,} of {world}" for world, count in reach.worlds)
+        say(f"  not reached: no run violates this invariant in the searched states ({states})")
+    if told["excluded_by"]:
+        say(f"  invariants that exclude the state before: {', '.join(told['excluded_by'])}")
+    elif trace is None:
+        say(
+            "  no known invariant excludes the state before: such an invariant is missing,"
+            " or a run reaches that state in a larger scope"
+        )
+
+
+def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
+    """Print a run from the initial state, headed by all invariants that the same steps break."""
+    traces = sorted(reach.traces.items())
+    broken = [law for law, other in traces if tuple(move.label for move in other.moves) == labels]
+    numbers = reach.numbers.get(trace.law.name)
+    show = format_one_range if numbers is None else _format_with_merged_batches
+    moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
+    said = "" if numbers is None else f", with {format_values(numbers)}"
+    say(f"a run that breaks {' and '.join(broken)}{said}:")
+    for line in format_trace(replace(trace, initial=show(trace.initial), moves=moves)).splitlines():
+        say(f"  {line}")
+
+
+def format_values(numbers: Mapping[str, int]) -> str:
+    """Format the values that the solver chose for unknowns, such as `f1.1.records = 1,000,000`."""
+    return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
+
+
+def _format_with_merged_batches(parts: Parts) -> Parts:
+    """Return a state formatted for display, with each batch's consecutive records shown as one."""
+    return format_one_range({name: collapse_batches(value) for name, value in parts.items()})
+
+
+def report_durability(
+    results: list[Plain], asked: ProofSetup, defect: str | None, form: Format, *, is_verbose: bool
+) -> Exit:
+    """Print the result of the proof in the mode `raft`, and return the exit code."""
+    outcome, repairs = ProofOutcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
+    if form != "json":
+        print_raft_report(outcome, asked, defect, is_verbose=is_verbose)
+        return outcome.exit
+    about = {
+        "segments": asked.segments,
+        "defect": defect,
+        "without": [],
+        "cut": [{"step": step, "why": why} for step, why in durability.LEFT_OUT.items()],
+        "durability": {
+            "theorem": durability.THEOREM,
+            "repairs": list(repairs),
+            "assumptions": durability.assumptions(asked),
+            "replicas": asked.replicas,
+            "holes": durability.explaining_holes(outcome.refuted, repairs),
+            **durability.covered_functions(results),
+        },
+    }
+    output.write_json("prove", {**outcome.as_json(), **about})
+    return outcome.exit
