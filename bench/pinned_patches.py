@@ -9,7 +9,8 @@ For as long as a pinned patch is applied, a copy of the checkout has:
 
 - the rules of that commit with the patch, in `reference`;
 - the rules of that commit without the patch, as the recorded rules, so the edit is just the patch;
-- today's checker.
+- today's checker, which demands only what the revision of that commit guaranteed. Otherwise the
+  known faults of that revision would make every patch look harmful.
 
 Today's checker may import a message, a field or a function that the old rules lack. Both versions
 therefore also get the definitions that have been added since, which the old roles never use.
@@ -30,6 +31,8 @@ from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions import recorded_rules
 
 BASES = ROOT / "tests/data/patch_bases"
+REVISION_AT = {"b518dc47": 2}
+TERMS = "checker/model/network/terms.py"
 Rules = Mapping[str, str]
 """The text of each module, by its path in `reference`."""
 
@@ -44,12 +47,15 @@ def patched(copy: Checkout, patch: Path) -> Iterator[None]:
     folder, kept = copy.root / "reference", copy.root.parent / "unpatched"
     record = copy.root / recorded_rules.PATH.relative_to(INSTALLED)
     recorded, today, commit = record.read_bytes(), _read(folder), commit_of(patch)
+    terms = (copy.root / TERMS).read_text("utf-8")
     base = today if commit is None else rules_at(commit)
     edited = with_patch(base, patch)
     folder.rename(kept)
     try:
         _write(folder, with_additions(edited, base, today))
         if commit is not None:
+            older = f"{terms}CURRENT = terms_of({REVISION_AT[commit]})\n"
+            (copy.root / TERMS).write_text(older, "utf-8")
             with ZipFile(record, "w") as archive:
                 for name, text in with_additions(base, base, today).items():
                     if not name.endswith("__init__.py"):
@@ -57,15 +63,14 @@ def patched(copy: Checkout, patch: Path) -> Iterator[None]:
         yield
     finally:
         record.write_bytes(recorded)
+        (copy.root / TERMS).write_text(terms, "utf-8")
         shutil.rmtree(folder)
         kept.rename(folder)
 
 
 def change_rules(root: Path, patch: Path) -> None:
-    """Apply a patch to a checkout for good, as an edit that is not recorded yet."""
-    today, commit = _read(root / "reference"), commit_of(patch)
-    base = today if commit is None else rules_at(commit)
-    _write(root / "reference", with_additions(with_patch(base, patch), base, today))
+    """Apply a patch to today's rules in a checkout for good, as an edit that is not recorded."""
+    _write(root / "reference", with_patch(_read(root / "reference"), patch))
 
 
 def commit_of(patch: Path) -> str | None:

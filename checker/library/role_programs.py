@@ -7,6 +7,7 @@ import warnings
 import weakref
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
@@ -20,8 +21,8 @@ from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.monitors import ClauseError
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.library import arguments
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
-from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, roles_in
+from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
 
@@ -45,11 +46,19 @@ class RolePrograms(Cast):
         self._finalizer = weakref.finalize(self, _end_and_warn, self.programs, root)
         """Ends the processes if the cluster is collected, or Python ends, without a `close`."""
         with self._talking():
-            if (revision := self.programs.handshake()) != LATEST:
+            if (revision := self.programs.handshake()) == FIRST:
                 raise ValueError(
-                    f"a Cluster takes programs of revision {LATEST}, and not {revision}"
+                    f"a Cluster takes programs of revision {FIRST + 1} to {LATEST}, and not {FIRST}"
                 )
+            self.layout = replace(layout, revision=revision)
             self.form()
+
+    def beside(self, others: Roles) -> Roles:
+        """Return the roles of the cluster. Those that are ours have the programs' revision."""
+        latest, ours = Roles(), roles_in(self.layout.revision)
+        names = [each.name for each in fields(Roles)]
+        kept = [name for name in names if getattr(others, name) is getattr(latest, name)]
+        return super().beside(replace(others, **{name: getattr(ours, name) for name in kept}))
 
     def close(self) -> None:
         """End the processes. Raises AssertionError if one ends with an error."""

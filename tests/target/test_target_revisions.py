@@ -1,9 +1,7 @@
 """Revision 1 of the target protocol is played as its release played it."""
 
 import json
-import os
 import re
-import subprocess
 import sys
 import tarfile
 from dataclasses import fields
@@ -12,7 +10,7 @@ from hashlib import sha256
 import pytest
 from jsonschema import Draft202012Validator
 
-from bench.checkouts import ROOT, Checkout
+from bench.checkouts import Checkout
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target.catalogue import (
     TARGET_DEFECTS,
@@ -40,14 +38,13 @@ from malachi_model.checker.support.checkouts import FROZEN, INSTALLED, path_in_m
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.frozen_rules import FrozenRules
-from malachi_model.reference.target.messages import Message
+from malachi_model.reference.target.messages import Message, PastEnd
 from malachi_model.reference.target.values import Settings
-from tests.pin_release import write_archive
 from tests.support.releases import DATA, hash_of_sent, released, unpack
 
 RELEASE_OF = {1: "0434f99f", 2: "b518dc47"}
 RELEASE = RELEASE_OF[1]
-HASH_OF_ARCHIVE = {"revision1.zip": "c50e5b17b283a1fb"}
+HASH_OF_ARCHIVE = {"revision1.zip": "c50e5b17b283a1fb", "revision2.zip": "98d633c7c1c261f3"}
 each_frozen_revision = pytest.mark.parametrize("revision", REVISIONS[:-1])
 
 
@@ -88,7 +85,8 @@ def test_the_frozen_roles_and_defects_send_what_the_release_sent(revision):
     ]
 
     assert other == [], "a shared class or the network has changed: it may only gain new things"
-    assert set(seen) == set(alternatives(Message, revision))
+    # No run that was stored at a release reads beyond the end of an active segment.
+    assert set(alternatives(Message, revision)) - set(seen) <= {PastEnd}
     latest = Draft202012Validator(target_schema())
     for message in seen.values():
         latest.validate(WIRE_OF[revision].of(Message).encode(message))
@@ -142,41 +140,6 @@ def test_released_cases_play_after_todays_helpers_are_renamed_and_its_roles_are_
     assert done.returncode == Exit.OK, done.stdout + done.stderr
 
 
-PLAY_LINKS = """
-import json, sys
-from tests.support.releases import row_of_link
-print(json.dumps({name: row_of_link(row["link"]) for name, row in json.load(sys.stdin).items()}))
-"""
-
-
-@pytest.mark.long
-def test_one_archive_and_one_line_freeze_the_latest_revision(tmp_path):
-    """Afterwards today's store ignores everything, so only the frozen one can pass."""
-    copy, release = Checkout(tmp_path), RELEASE_OF[LATEST]
-    unpack(DATA / release / "files.tgz", tmp_path)
-    write_archive(copy.root / FROZEN)
-    numbers = copy.root / "checker/model/network/revisions.py"
-    text = numbers.read_text("utf-8").replace(f"LATEST = {LATEST}", f"LATEST = {LATEST + 1}")
-    numbers.write_text(text, "utf-8")
-    with (copy.root / "reference/target/store.py").open("a", encoding="utf-8") as store:
-        store.write("def step(store, event): return store, ()\n")
-    links = released(release, "links")
-    program = ["node", str(tmp_path / "programs/coordinator.js")]
-
-    cases = copy.run("run", str(tmp_path / "target-defects"), str(tmp_path / "role-cases"))
-    tested = copy.run("conform", "run", "--role", "coordinator", "--", *program)
-    opened = subprocess.check_output(
-        [sys.executable, "-c", PLAY_LINKS],
-        input=json.dumps(links).encode(),
-        env=os.environ | copy.variables,
-        cwd=ROOT,
-    )
-
-    assert cases.returncode == Exit.OK, cases.stdout + cases.stderr
-    assert json.loads(opened) == links
-    assert tested.returncode == Exit.OK, tested.stdout + tested.stderr
-
-
 def test_reading_archives_does_not_keep_a_search_of_the_target_out_of_the_cache():
     assert Fingerprints((first_nodes, crashed, roles_in)).rest
 
@@ -224,11 +187,11 @@ def test_a_case_that_names_no_revision_is_of_the_first(line, tmp_path):
     ("old", "new", "said"),
     [
         ("[target]", "[target]\nrevision = 2", "in flight: v1 -> b1: Probe #1"),
-        ("[target]", "[target]\nrevision = 3\nmore = 1", "revision 3 of the target protocol is"),
-        ("[target]", "[target]\nrevision = 0", "this release has 1 and 2"),
-        ("[target]", "[target]\nrevision = true", "revision must be the integer 1 or 2"),
-        ("[target]", '[target]\nrevision = "2"', "revision must be the integer 1 or 2"),
-        ("[target]", '[target]\nnewcomers = [{broker = "b2", id = 0}]', "name revision 2"),
+        ("[target]", "[target]\nrevision = 4\nmore = 1", "revision 4 of the target protocol is"),
+        ("[target]", "[target]\nrevision = 0", "this release has 1, 2 and 3"),
+        ("[target]", "[target]\nrevision = true", "revision must be the integer 1, 2 or 3"),
+        ("[target]", '[target]\nrevision = "2"', "revision must be the integer 1, 2 or 3"),
+        ("[target]", '[target]\nnewcomers = [{broker = "b2", id = 0}]', "name revision 3"),
         ("replicas = 1", "replicas = 1\ngrace = 2", "settings.grace is not in revision 1"),
         ('"Produce"', '"CheckHealth"', "CheckHealth is not in revision 1"),
         ("v1 -> f1: View", "v1 -> b1: Probe", "Probe is not in revision 1"),
@@ -245,7 +208,7 @@ def test_a_case_that_does_not_fit_its_revision_gets_one_line(old, new, said, tmp
 def test_a_saved_case_names_the_latest_revision(tmp_path):
     assert run(["defects", "T05", "--out", str(tmp_path)]) == Exit.OK
 
-    assert "revision = 2" in (tmp_path / "T05.toml").read_text("utf-8")
+    assert f"revision = {LATEST}" in (tmp_path / "T05.toml").read_text("utf-8")
     assert run(["run", str(tmp_path / "T05.toml")]) == Exit.OK
 
 

@@ -47,7 +47,7 @@ from malachi_model.checker.model.defects.target.catalogue import (
     target_defect_named,
 )
 from malachi_model.checker.model.network.actions import Elapse
-from malachi_model.checker.model.network.revisions import FIRST, LATEST
+from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below
@@ -65,12 +65,12 @@ PAGE_LINES = 200
 """The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
 LOG_LINES = 10
 """How many lines of each node's standard error a report shows."""
-OLD_REVISION = (
-    "note: this is revision 1 of the protocol. Under that revision, even a correct program can"
-    " leave an active segment that nobody can seal, delete the last copy of a segment, fail to"
-    " read half of a split, and skip records without reporting it. See"
-    " docs/reference/revisions.md."
-)
+FAULTS_OF_REVISION = {
+    1: "leave an active segment that nobody can seal, delete the last copy of a segment, fail to"
+    " read half of a split, and skip records without reporting it",
+    2: "delete records under a retention policy that their topic has left, fail to heal a copy in"
+    " a busy cluster, and accept a retirement that stops all writes",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +154,7 @@ class Results:
     steps: Counter[str] = field(default_factory=Counter)
     """How many steps each role's nodes took in the runs that passed."""
     left_out: int = 0
-    """How many runs revision 1 cannot pass, if the programs are of that revision."""
+    """How many runs the revision of the programs cannot pass, if it is an earlier one."""
     remarks: list[str] = field(default_factory=list)
     """For each run that passed but did not go as it is written, the reason."""
     undecided: dict[str, str] = field(default_factory=dict)
@@ -218,9 +218,14 @@ def closing_remarks(results: Results, programs: Programs, lingering: list[str]) 
             " closed, so no exit code was checked"
         )
     if results.left_out:
-        yield f"left out: {counted(results.left_out, 'run')} that revision 1 itself cannot pass"
-    if programs.revision == FIRST:
-        yield OLD_REVISION
+        runs = counted(results.left_out, "run")
+        yield f"left out: {runs} that revision {programs.revision} itself cannot pass"
+    if programs.revision in FAULTS_OF_REVISION:
+        yield (
+            f"note: this is revision {programs.revision} of the protocol. Under that revision, even"
+            f" a correct program can {FAULTS_OF_REVISION[programs.revision]}. See"
+            " docs/reference/revisions.md."
+        )
 
 
 def selected_plays(asked: RoleOptions, roles: Sequence[str]) -> dict[str, Play]:
@@ -304,9 +309,9 @@ def play_case(asked: RoleOptions, script: Script, programs: Programs) -> Trial:
 
 
 def play_fairly(play: Play, programs: Programs) -> Trial:
-    """Play a built-in run. Of revision 1 it asks no more than that revision's reference gives."""
+    """Play a built-in run. Of an earlier revision it asks no more than its reference gives."""
     trial = play(programs)
-    if programs.revision == FIRST and (trial.failure or trial.remark):
+    if programs.revision != LATEST and (trial.failure or trial.remark):
         with programs.only():
             reference = play(programs)
         trial.is_left_out |= reference.failure is not None

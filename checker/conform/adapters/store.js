@@ -1,4 +1,4 @@
-// A store of revision 2 of the target protocol, for Node.js 18 or later. It needs no packages.
+// A store of revision 3 of the target protocol, for Node.js 18 or later. It needs no packages.
 //
 //     malachi-model conform run --role store -- node store.js
 //
@@ -15,7 +15,7 @@ const fs = require("node:fs");
 const path = require("node:path");
 const { isDeepStrictEqual: same } = require("node:util");
 
-const REVISION = 2n;
+const REVISION = 3n;
 
 // ---- Values ----
 

@@ -127,8 +127,9 @@ def play_counterexample(path: Path, programs: Programs) -> Trial:
     case = load_case(path)
     assert isinstance(case, TargetCase)
     script = script_of(case)
-    if revision_of(programs) == script.layout.revision:
-        trial = play_saved(script.layout, script.steps, programs)
+    if (revision := revision_of(programs)) >= script.layout.revision:
+        # A later revision has all messages of an earlier one, so the steps still mean something.
+        trial = play_saved(replace(script.layout, revision=revision), script.steps, programs)
         trial.remark = trial.doubt = ""
     else:
         trial = Trial(programs, script.layout, kills=False)

@@ -1,6 +1,6 @@
-"""What a run is held to. Revision 1 promised less, and this module has all the differences."""
+"""What a run is held to. Earlier revisions guaranteed less, and this module has the differences."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,10 +19,17 @@ class Terms:
     reports_health: bool = True
     survives_listing_lost_disks: bool = True
     """Otherwise service is due only while each listed segment has a majority."""
+    expires_by_policy_of_the_moment: bool = True
+    """Otherwise a segment may expire by any policy that its topic has had, at today's age."""
 
 
-REVISION_1 = Terms(
-    unpromised=frozenset(
+REVISION_2 = Terms(
+    expires_by_policy_of_the_moment=False,
+)
+REVISION_1 = replace(
+    REVISION_2,
+    unpromised=REVISION_2.unpromised
+    | frozenset(
         {
             "a_cursor_beyond_the_end_is_refused",
             "a_last_page_ends_a_retired_range",
@@ -45,4 +52,4 @@ CURRENT = Terms()
 
 def terms_of(revision: int) -> Terms:
     """Return what a revision of the protocol promises."""
-    return REVISION_1 if revision == 1 else CURRENT
+    return {1: REVISION_1, 2: REVISION_2}.get(revision, CURRENT)
