@@ -1,4 +1,15 @@
-"""Draws a random run one message at a time: phases with faults, and service after each."""
+"""Generates a random run of the target one step at a time.
+
+This is a discrete-event simulation in which time is the number of the step. Each message that is
+sent gets a random time of arrival, mostly a few steps ahead and sometimes hundreds. At each step,
+the generator either injects a fault, fires timers, lets a client send a request, or delivers the
+message that is due next. For example, an `Append` that is sent at step 10 and due at step 140 is
+overtaken by a whole failover, and then reaches a primary that has been fenced.
+
+Since many requests are under way at once, these runs find races between them. They seldom build a
+long history, which is what `episodes` is for. A run has up to three phases with faults, and each is
+followed by the liveness phase of `service`.
+"""
 
 import heapq
 import itertools
@@ -30,10 +41,42 @@ from malachi_model.reference.target.messages import (
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker
 
-LONG = 150
+SHORT_DELAY = 6
+"""Within how many steps a message is due, unless it is late."""
+LONG_DELAY = 150
 """How many steps a late message, a pause or a partition can last."""
-FAULTING = 0.025
-"""The share of the steps that are faults."""
+
+# The probabilities of this module. Each has its reason beside it, but the exact values are not
+# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found.
+
+# The shape of a run.
+NO_FAULTS = 0.06  # without faults, requests have to succeed from the first round on
+DISKS_IN_TURN = 0.27  # a flaw of healing loses records only when the next disk is lost
+CALM_OPENING = 0.5  # under faults, few runs would get as far as the opening requests lead
+STOP_SPARE_NODE = 0.9  # one frontend and one coordinator have to be enough
+KEEP_WRITING = 0.2  # in the liveness phase; writes must not keep the background work from ending
+LASTING_CUT = 0.25  # in the liveness phase; it takes several timeouts, so it is expensive
+
+# Messages. The first of its kind gets extra trouble, or rare kinds would nearly never get any.
+CRASH_AT_FIRST_OF_KIND = 0.1  # the sender has written its durable state, and the message is lost
+LATE_FIRST_OF_KIND = 0.2
+LATE_IF_SLOW = 0.4  # for the kinds and requests that this run has chosen to be slow
+REPEATED_IF_SLOW = 0.3
+LATE_DUPLICATE = 0.8  # a duplicate that arrives at once is the easy case
+LATE_RIGHT_AFTER_NEWER = 0.4  # at a random time, it would mostly find that its request has ended
+
+# Clients.
+PROBE = 0.5  # after a fault or a command, while a node may be in a state that will not last
+PROBE_READS_THE_END = 0.6  # the last acknowledged record is the first to be missed
+KEEP_WAITING = 0.7  # otherwise the client gives up on a request that has no reply yet
+RECONNECT = 0.6  # under a new name, its next request does not supersede the one that may be late
+
+# Faults.
+FAULT = 0.025  # for each step; with more, few requests would finish between two faults
+FAULT_AIMED_AT_BROKER = 0.5  # only brokers hold records; otherwise any node is drawn
+CRASH_OF_ALL = 0.1  # as in a power cut, after which only durable state is left
+LINK_IN_PARTITION = 0.6  # for each direction by itself, so that most partitions are asymmetric
+SUSPECT_SILENT = 0.85  # a failure detector misses a silent broker now and then
 
 
 def _subject_of(message_id: MessageId, message: Message) -> object:
@@ -58,13 +101,14 @@ class Drawer:
         self.script: list[Action | Serve] = []
         """What was drawn. Played again, it gives the same run."""
         self.was_due = False
-        """Whether service was due in the last phase."""
+        """Whether liveness was required at the end of the run."""
         self._step = 0
         self._unsent = set(mix.focus.messages)
         """The kinds of messages of the focus that no node has sent yet."""
         self._clients = list(CLIENTS)
         self._client_numbers = itertools.count(len(CLIENTS) + 1)
         self._arrivals: list[tuple[float, MessageId]] = []
+        """A heap of the messages in flight, by the step at which each is due."""
         self._lingering: set[RequestId] = set()
         """The requests that are slow, so that their jobs see the cluster change."""
         self._late: dict[object, list[MessageId]] = {}
@@ -72,28 +116,31 @@ class Drawer:
         self._held_until: dict[Address | tuple[Address, Address], int] = {}
         """The nodes that are paused and the links that are cut, and until which step."""
         self._restarts: dict[Address, int] = {}
+        """The step at which each crashed node starts again."""
         self._suspected: dict[Broker, int] = {}
+        """The brokers that are suspected although they run, and until which step."""
         self._victims = Victims(dice, player, mix)
 
     def play(self) -> None:
-        """Play the run. Raises BreachError at its first breach."""
+        """Play the run. Raises BreachError at its first violation."""
         dice = self.dice
-        if dice.chance(0.06):
+        tolerates_a_loss = self.layout.settings.replicas > self.player.losses.majority
+        if dice.chance(NO_FAULTS):
             self._serve(busy_rounds=dice.randint(2, 4))
-        elif self.layout.settings.replicas > 2 and dice.chance(0.27):  # noqa: PLR2004 - one may go
+        elif tolerates_a_loss and dice.chance(DISKS_IN_TURN):
             # Disks are lost one after the other, with healing in between.
             for _ in range(dice.choice((2, 2, 2, 2, 2, 2, 3))):
                 self._play_faults(dice.randint(35, 80), loses_disk=True)
                 self._serve(busy_rounds=dice.randint(0, 1))
         else:
             steps = dice.randint(150, 330) if self.mix.focus is HEALING else dice.randint(70, 250)
-            if dice.chance(0.5):
+            if dice.chance(CALM_OPENING):
                 self._play_opening()
             self._play_faults(steps - len(self.script) // 2, loses_disk=False)
             self._serve(busy_rounds=dice.choice((0, 1, 1)))
 
     def _play_opening(self) -> None:
-        """Serve some requests one by one. Under faults, few runs would get as far as they lead."""
+        """Serve the opening requests of the run one by one, without any fault."""
         client, frontend = self._clients[0], self.layout.frontends[0]
         for kind in self.mix.opening:
             request = self.player.next_request(client)
@@ -105,8 +152,10 @@ class Drawer:
                 action = next(map(Deliver, self.network.in_flight), None)
 
     def _serve(self, busy_rounds: int) -> None:
+        """Run a liveness phase, in which clients ask at the same time for some rounds."""
         dice, mix = self.dice, self.mix
-        keeps_writing, cuts = dice.chance(0.2), dice.chance(0.25) and self.cuts_links
+        keeps_writing = dice.chance(KEEP_WRITING)
+        cuts = dice.chance(LASTING_CUT) and self.cuts_links
         plan = Serve(
             dice.getrandbits(32),
             mix.names,
@@ -133,20 +182,19 @@ class Drawer:
             draw = dice.random()
             if count == loss_at:
                 self._lose(self._victims.lost_disk)
-            elif draw < FAULTING and mix.faults:
+            elif draw < FAULT and mix.faults:
                 self._fault(dice.choice(mix.faults))
                 self._probe()
-            elif draw < FAULTING + mix.ticking:
+            elif draw < FAULT + mix.ticking:
                 self._tick()
-            elif draw < FAULTING + mix.ticking + mix.focus.asking:
+            elif draw < FAULT + mix.ticking + mix.focus.asking:
                 self._ask()
             elif not self._deliver_next():
                 # Nothing is about to arrive.
                 (self._tick if dice.chance(mix.focus.coordinating) else self._ask)()
         self._restart_all()
         for nodes in (self.layout.coordinators, self.layout.frontends):
-            # One node of each role has to be enough.
-            if len(nodes) > 1 and dice.chance(0.9):
+            if len(nodes) > 1 and dice.chance(STOP_SPARE_NODE):
                 self._do(Stop(dice.choice(nodes)))
 
     def _restart_all(self) -> None:
@@ -155,27 +203,31 @@ class Drawer:
         self._restarts.clear()
 
     def _do(self, action: Action) -> None:
+        """Play an action, and draw when each message that it sends will arrive."""
         self.script.append(action)
         played, mix = self.player.do(action), self.mix
         if not played.sent:
             return
         sent = [envelope.id for envelope in played.sent]
-        # The first message of a kind gets more than its share of trouble. Otherwise the rare kinds,
-        # such as those of a handover, would nearly always arrive at once.
         first = self._unsent.intersection([each.kind for each in sent])
         self._unsent -= first
-        if first and played.node is not None and "crash" in mix.faults and self.dice.chance(0.1):
+        may_crash = bool(first) and "crash" in mix.faults
+        if may_crash and played.node is not None and self.dice.chance(CRASH_AT_FIRST_OF_KIND):
             # The node has written its durable state, and crashes before its messages leave.
             for message_id in sent:
                 self._do(Drop(message_id))
             self._crash([played.node])
             return
         for message_id, message in played.sent:
-            lateness = 0.2 if message_id.kind in first else mix.delay
-            self._schedule(message_id, 0.4 if self._is_slow(message_id, message) else lateness)
+            if self._is_slow(message_id, message):
+                self._schedule(message_id, LATE_IF_SLOW)
+            elif message_id.kind in first:
+                self._schedule(message_id, LATE_FIRST_OF_KIND)
+            else:
+                self._schedule(message_id, mix.delay)
         step = played.step
         if type(played.message) is Operate and step is not None and step.after is not step.before:
-            # Other clients meet a command that is applied, and whose heads are not yet sealed.
+            # Other clients meet a command that is applied, and whose segments are not yet sealed.
             self._probe()
 
     def _is_slow(self, message_id: MessageId, message: Message) -> bool:
@@ -187,27 +239,24 @@ class Drawer:
     def _schedule(self, message_id: MessageId, lateness: float) -> None:
         """Let a message arrive soon, or with the probability `lateness` up to much later."""
         dice = self.dice
-        longest = 6
+        longest = SHORT_DELAY
         if dice.chance(lateness):
-            longest = dice.choice((30, LONG, 2 * LONG))
+            longest = dice.choice((30, LONG_DELAY, 2 * LONG_DELAY))
             subject = _subject_of(message_id, self.network.in_flight[message_id])
             self._late.setdefault(subject, []).append(message_id)
         heapq.heappush(self._arrivals, (self._step + dice.random() * longest, message_id))
 
     def _follow_with_a_late_one(self, subject: object) -> None:
-        """Often let a late message arrive right after a newer one on the same subject.
-
-        At a random time, it would mostly find that its request has ended, and change nothing.
-        """
+        """Often let a late message arrive right after a newer one on the same subject."""
         late = self._late.get(subject)
-        if late and self.dice.chance(0.4):
+        if late and self.dice.chance(LATE_RIGHT_AFTER_NEWER):
             chosen = late.pop(self.dice.randrange(len(late)))
-            heapq.heappush(self._arrivals, (self._step - LONG, chosen))
+            heapq.heappush(self._arrivals, (self._step - LONG_DELAY, chosen))
 
     def _deliver_next(self) -> bool:
         """Deliver, repeat or lose the next message. Return False if none is about to arrive."""
         dice, mix, held = self.dice, self.mix, self._held_until
-        while self._arrivals and self._arrivals[0][0] < self._step + 6:
+        while self._arrivals and self._arrivals[0][0] < self._step + SHORT_DELAY:
             _, message_id = heapq.heappop(self._arrivals)
             message = self.network.in_flight.get(message_id)
             if message is None:
@@ -215,15 +264,18 @@ class Drawer:
             link = (message_id.sender, message_id.to)
             until = max(held.get(message_id.to, 0), held.get(link, 0))
             if until > self._step:
-                heapq.heappush(self._arrivals, (until + 6 + 6 * dice.random(), message_id))
+                # Its receiver is paused, or its link is cut. It arrives soon after that ends.
+                due = until + SHORT_DELAY + SHORT_DELAY * dice.random()
+                heapq.heappush(self._arrivals, (due, message_id))
                 continue
             if self._late:
                 self._follow_with_a_late_one(_subject_of(message_id, message))
+            repetition = REPEATED_IF_SLOW if self._is_slow(message_id, message) else mix.repetition
             if dice.chance(mix.loss):
                 self._do(Drop(message_id))
-            elif dice.chance(0.3 if self._is_slow(message_id, message) else mix.repetition):
+            elif dice.chance(repetition):
                 self._do(Deliver(message_id, is_repeated=True))
-                self._schedule(message_id, 0.8)
+                self._schedule(message_id, LATE_DUPLICATE)
             else:
                 self._do(Deliver(message_id))
             return True
@@ -231,18 +283,18 @@ class Drawer:
 
     def _probe(self) -> None:
         """After a fault or a command, a client often writes or reads at once."""
-        if self.mix.focus is not HEALING and self.dice.chance(0.5):
-            self._ask(self.workload.read_of_the_end() if self.dice.chance(0.6) else None)
+        if self.mix.focus is not HEALING and self.dice.chance(PROBE):
+            reads = self.dice.chance(PROBE_READS_THE_END)
+            self._ask(self.workload.read_of_the_end() if reads else None)
 
     def _ask(self, operation: Operation | None = None) -> None:
         """Let a client make a request. One that has waited in vain may give up and go on."""
         dice, place = self.dice, self.dice.randrange(len(self._clients))
         request = self.player.next_request(self._clients[place])
         last = self.player.truth.calls.get(request._replace(number=request.number - 1))
-        if last is not None and last.result is None and dice.chance(0.7):
+        if last is not None and last.result is None and dice.chance(KEEP_WAITING):
             return
-        if last is not None and last.result in (None, Unavailable()) and dice.chance(0.6):
-            # It connects anew, so its next request does not supersede the one that may be late.
+        if last is not None and last.result in (None, Unavailable()) and dice.chance(RECONNECT):
             self._clients[place] = f"p{next(self._client_numbers)}"
             request = RequestId(self._clients[place], 0)
         if dice.chance(self.mix.lingering):
@@ -265,7 +317,7 @@ class Drawer:
                 self._do(Fire(node, self._suspects()))
 
     def _suspects(self) -> frozenset[Broker]:
-        """Draw what a failure detector says. It misses a silent broker now and then."""
+        """Draw the brokers that a failure detector suspects."""
         silent = (
             broker
             for broker in self.layout.brokers
@@ -273,7 +325,7 @@ class Drawer:
             or self._held_until.get(broker, 0) > self._step
             or self._suspected.get(broker, 0) > self._step
         )
-        return frozenset(broker for broker in silent if self.dice.chance(0.85))
+        return frozenset(broker for broker in silent if self.dice.chance(SUSPECT_SILENT))
 
     def _restart_due(self) -> None:
         for node, step in list(self._restarts.items()):
@@ -282,12 +334,13 @@ class Drawer:
                 self._do(Restart(node))
 
     def _fault(self, kind: str) -> None:
+        """Inject a fault of one of the kinds in `mixes.FAULTS`."""
         dice, nodes = self.dice, list(self.network.nodes)
-        node = self._victims.broker() if dice.chance(0.5) else dice.choice(nodes)
-        until = self._step + dice.randrange(10, LONG)
+        node = self._victims.broker() if dice.chance(FAULT_AIMED_AT_BROKER) else dice.choice(nodes)
+        until = self._step + dice.randrange(10, LONG_DELAY)
         match kind:
             case "crash":
-                self._crash(nodes if dice.chance(0.1) else [node])
+                self._crash(nodes if dice.chance(CRASH_OF_ALL) else [node])
             case "disk":
                 self._lose(self._victims.lost_disk)
             case "damage":
@@ -297,9 +350,9 @@ class Drawer:
             case "pause":
                 self._held_until[node] = until
             case "partition":
-                # Some of the links to a node and from it, each direction by itself.
                 links = [link for other in nodes for link in ((node, other), (other, node))]
-                self._held_until.update((link, until) for link in links if dice.chance(0.6))
+                cut = [link for link in links if dice.chance(LINK_IN_PARTITION)]
+                self._held_until.update((link, until) for link in cut)
             case "suspicion":
                 self._suspected[self._victims.broker()] = until
             case _:

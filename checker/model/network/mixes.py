@@ -1,7 +1,13 @@
-"""Draws what a random run is made of: its cluster, and its kinds of requests and faults.
+"""Draws the configuration of a random run: its cluster, and its kinds of requests and faults.
 
-A run that has a little of everything seldom brings two rare things together. So most runs stress
-one part of the protocol, and hold back a few kinds of messages of that part.
+The method is *swarm testing*. A run that has a little of everything seldom brings two rare events
+together, and some events even hide each other: a topic that is often deleted never gets old enough
+for retention. So each run leaves most features out, and has much of the rest.
+
+A run first draws a `Focus`, which is the part of the protocol that it stresses. From that it draws
+a `Layout` (nodes and settings) and a `Mix` (requests, faults and the quality of the network). For
+example, a run with the focus `HEALING` may get four brokers, only produces and rolls, only damaged
+copies as faults, and a network that often delays `Tail` and `Remove`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -27,6 +33,33 @@ MOST_REPLICAS = 5
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""
 
+# The probabilities of this module. Each has its reason beside it, but the exact values are not
+# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found.
+
+# The cluster.
+DRAWN_DEFAULT_POLICY = 0.6  # otherwise nothing expires or is spread until a client binds a policy
+SEGMENT_AGE_LIMIT = 0.2  # it closes segments early, which hides the bugs of long ones
+OLD_TOPIC = 0.3  # its offsets and ids are about to cross a limit, such as that of 32 bits
+SECOND_TOPIC = 0.25  # it shows mix-ups between topics, but draws requests away from the first
+EXTRA_SPARE = 0.25  # healing then has a choice of brokers
+LARGEST_REPLICA_SET = 0.25  # if there are enough brokers; only five replicas survive two losses
+LONG_SEGMENTS = 0.4  # replicas can differ by several batches only in a long segment
+DEFAULT_TIMEOUTS = 0.6  # with lower ones, a request that waits for a tick need not succeed
+
+# A policy.
+RETENTION_LIMIT = 0.3  # for age and for size; a record that has expired can no longer be missed
+HARD_POLICY = 0.5  # of those that spread copies; only a hard one makes the vnode refuse a produce
+
+# The mix.
+KIND_IN_FOCUS = 0.8  # for each kind of request; even these are left out of some runs
+FAULT_IN_FOCUS = 0.6  # for each kind of fault
+OUTSIDE_FOCUS = 0.08  # for each other kind of request or fault, so that any two can meet
+WITHOUT_FOCUS = 0.45  # the same, in a run with the focus `EVERYTHING`
+UNCREATED_TOPIC = 0.2  # clients also name a topic that does not exist at first
+RECKLESS = 0.06  # rare, since too many losses void most guarantees
+TRUST_HEALTH_WHEN_REPLACING = 0.7  # a false healthy result does harm only if a disk is then lost
+TRUST_HEALTH = 0.2  # in runs with another focus
+
 
 @dataclass(frozen=True, slots=True)
 class Focus:
@@ -42,9 +75,11 @@ class Focus:
     coordinating: float
     """How much of the ticking is that of coordinators."""
     spares: tuple[int, ...] = (0, 0, 1)
+    """How many brokers there are beyond the replicas of one segment. A run draws one entry."""
     vnodes: tuple[int, ...] = (1,)
     timeouts: tuple[int, ...] = (1, 2, 3, 5, 8)
     produce_weight: int = 8
+    """How often clients produce, on the scale of the weights in `workload.KINDS`."""
     opening: tuple[str, ...] = ()
     """The kinds of requests with which half of its runs begin, before any fault."""
     spreading: float = 0.5
@@ -116,7 +151,7 @@ PARTS = (CLOSING, READING, HEALING, OPERATING, REPLACING)
 EVERYTHING = Focus(
     kinds=(),
     faults=(),
-    messages=tuple(sorted({each for it in PARTS for each in it.messages})),
+    messages=tuple(sorted({kind for part in PARTS for kind in part.messages})),
     asking=0.07,
     coordinating=0.45,
     spares=(0, 0, 1, 1, 2),
@@ -137,6 +172,7 @@ FOCUSES = (
     REPLACING,
     REPLACING,
 )
+"""Each run draws its focus from this list."""
 FORERUNNERS = {"keys": "produce", "progress": "commit"}
 """What a run of revision 1 asks for in the place of a later kind."""
 
@@ -173,14 +209,16 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
         policies=Map(
             {PolicyName("x"): strict, PolicyName("y"): _draw_policy(dice, focus, domains)}
         ),
-        default_policy=_draw_policy(dice, focus, domains) if dice.chance(0.6) else Policy(),
+        default_policy=_draw_policy(dice, focus, domains)
+        if dice.chance(DRAWN_DEFAULT_POLICY)
+        else Policy(),
         # A record takes about 40 bytes.
         segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
-        segment_max_age_ms=_draw_age(dice) if dice.chance(0.2) else None,
+        segment_max_age_ms=_draw_age(dice) if dice.chance(SEGMENT_AGE_LIMIT) else None,
         patience=dice.randint(1, 3),
         timeout=dice.choice(focus.timeouts),
     )
-    is_old = dice.chance(0.3)
+    is_old = dice.chance(OLD_TOPIC)
     first = OldTopic(
         NAMES[0],
         bits=dice.randint(1, 3),
@@ -193,7 +231,7 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
         settings,
         frontends=("f1", "f2", "f3")[: dice.choice((1, 2, 2, 2, 3))],
         coordinators=("c1", "c2")[: dice.choice((1, 2))],
-        topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(0.25) else (first,),
+        topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(SECOND_TOPIC) else (first,),
         revision=revision,
     )
     if revision == FIRST:
@@ -213,16 +251,16 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
 def widened(dice: Dice, layout: Layout) -> Layout:
     """Return a cluster that often has more spares, longer segments, and the default timeouts."""
     settings = layout.settings
-    if dice.chance(0.25) and not layout.newcomers:
+    if dice.chance(EXTRA_SPARE) and not layout.newcomers:
         spare = Broker(f"b{len(layout.brokers) + 1}")
         attributes = settings.attributes.set(spare, Map(rack=dice.choice("abc")))
         disks = (*settings.first_disks, Disk(spare, 0))
         settings = replace(settings, first_disks=disks, attributes=attributes)
-    if len(settings.first_disks) >= MOST_REPLICAS and dice.chance(0.25):
+    if len(settings.first_disks) >= MOST_REPLICAS and dice.chance(LARGEST_REPLICA_SET):
         settings = replace(settings, replicas=MOST_REPLICAS)
-    if dice.chance(0.4):
+    if dice.chance(LONG_SEGMENTS):
         settings = replace(settings, segment_max_bytes=dice.choice((600, 1 << 20)))
-    if dice.chance(0.6):
+    if dice.chance(DEFAULT_TIMEOUTS):
         patience = max(settings.patience, LEAST_PATIENCE)
         settings = replace(settings, patience=patience, timeout=LEAST_TIMEOUT)
     # With dice of their own, so that a new setting leaves the rest of a seed's run as it was.
@@ -238,10 +276,12 @@ def _draw_policy(dice: Dice, focus: Focus, domains: int) -> Policy:
     """Draw a policy. A hard one mostly asks for all the domains that a segment can span."""
     is_spread = dice.chance(focus.spreading)
     retention = RetentionPolicy(
-        max_age_ms=Millis(_draw_age(dice)) if dice.chance(0.3) else None,
-        max_bytes=ByteSize(dice.choice((0, dice.randint(30, 300)))) if dice.chance(0.3) else None,
+        max_age_ms=Millis(_draw_age(dice)) if dice.chance(RETENTION_LIMIT) else None,
+        max_bytes=ByteSize(dice.choice((0, dice.randint(30, 300))))
+        if dice.chance(RETENTION_LIMIT)
+        else None,
     )
-    is_hard = is_spread and dice.chance(0.5)
+    is_hard = is_spread and dice.chance(HARD_POLICY)
     min_domains = max(1, domains + dice.choice((-1, -1, 0, 0, 0, 0, 0, 1))) if is_hard else None
     return Policy("rack" if is_spread else None, min_domains, retention)
 
@@ -257,16 +297,20 @@ class Mix:
     slow: frozenset[str]
     """The kinds of messages that are often late, and often repeated."""
     loss: float
+    """The share of the messages that are lost."""
     delay: float
+    """The share of the other kinds of messages that are late."""
     repetition: float
+    """The share of the other kinds of messages that arrive twice."""
     ticking: float
+    """The share of the steps in which timers fire."""
     lingering: float
     """The share of the requests whose messages are often late and repeated."""
     is_reckless: bool
     """Whether it may lose more disks than the protocol survives."""
     opening: tuple[str, ...] = ()
     trusts_health: bool = False
-    """Whether it loses a disk only by a yes of `CheckHealth`, and then whatever the disks hold."""
+    """Whether it loses a disk only after a healthy `CheckHealth`, but then any disk at all."""
     contents: Contents = field(default_factory=Contents)
 
     def workload(self, dice: Dice, truth: Truth) -> Workload:
@@ -286,16 +330,21 @@ def kinds_for(layout: Layout, kinds: Iterable[str]) -> tuple[str, ...]:
 
 def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
     """Draw the kinds of requests and faults of a run, and how unreliable its network is."""
-    others = 0.45 if focus is EVERYTHING else 0.08
+    others = WITHOUT_FOCUS if focus is EVERYTHING else OUTSIDE_FOCUS
+    trusting = TRUST_HEALTH_WHEN_REPLACING if focus is REPLACING else TRUST_HEALTH
     wanted = kinds_for(layout, focus.kinds)
     known = FIRST_KINDS if layout.revision == FIRST else KINDS
-    kinds = tuple(each for each in known if dice.chance(0.8 if each in wanted else others))
+    kinds = tuple(
+        kind for kind in known if dice.chance(KIND_IN_FOCUS if kind in wanted else others)
+    )
     return Mix(
         focus=focus,
-        names=NAMES if len(layout.topics) > 1 or dice.chance(0.2) else NAMES[:1],
+        names=NAMES if len(layout.topics) > 1 or dice.chance(UNCREATED_TOPIC) else NAMES[:1],
         kinds=kinds,
         faults=tuple(
-            each for each in FAULTS if dice.chance(0.6 if each in focus.faults else others)
+            fault
+            for fault in FAULTS
+            if dice.chance(FAULT_IN_FOCUS if fault in focus.faults else others)
         ),
         slow=frozenset(dice.sample(focus.messages, dice.randint(1, 5))),
         loss=dice.choice((0.0, 0.0, 0.03, 0.1)),
@@ -303,7 +352,7 @@ def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
         repetition=dice.choice((0.0, 0.02, 0.1)),
         ticking=dice.choice((0.01, 0.03, 0.06)),
         lingering=dice.choice((0.0, 0.2, 0.4)),
-        is_reckless=dice.chance(0.06),
+        is_reckless=dice.chance(RECKLESS),
         opening=kinds_for(layout, focus.opening),
-        trusts_health="health" in kinds and dice.chance(0.7 if focus is REPLACING else 0.2),
+        trusts_health="health" in kinds and dice.chance(trusting),
     )

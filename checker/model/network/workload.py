@@ -1,4 +1,13 @@
-"""Draws what clients ask for. They may name any topic or range, also a retired or deleted one."""
+"""Draws the requests that clients send in a random run of the target.
+
+Blindly drawn arguments would mostly be refused: a random cursor is beyond the end, and two random
+ranges cannot be merged. So the generator looks at the true state of the cluster (`Truth`), and
+mostly draws a request that makes sense now. For example, after the range r0 has been split into r1
+and r2, it mostly consumes from r1 or r2, at a cursor that an earlier page has returned. Now and
+then it names the retired r0 or a range that does not exist, as a client with old knowledge would.
+
+The generator never predicts a reply. The invariants check each reply, whatever was asked.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -69,7 +78,7 @@ FIRST_KINDS: Mapping[str, int] = {
     "vnode": 2,
     "wrong": 1,
 }
-"""The kinds of revision 1. A saved phase of service names them, so their draws must not change."""
+"""The kinds of revision 1. Saved liveness phases name them, so their draws must not change."""
 LATER_KINDS: Mapping[str, int] = {
     "keys": 5,
     "follow": 3,
@@ -80,6 +89,37 @@ LATER_KINDS: Mapping[str, int] = {
 }
 KINDS = {**FIRST_KINDS, **LATER_KINDS}
 """The kinds of requests that a run may have beside produces of one key, each with its weight."""
+
+# The probabilities of this module. A saved liveness phase stores only its seed, so a change here
+# gives it other requests, and it may then miss the bug for which it was saved.
+
+# Topics and ranges.
+RETRY = 0.5  # after "unavailable"; the first attempt may still be under way
+FIRST_TOPIC = 0.5  # otherwise any topic; races need several requests to meet in one
+CREATE_MISSING_TOPIC = 0.6  # otherwise the request meets a topic that does not exist
+DELETE_SEALED_TOPIC = 0.3  # a sealed topic would leave the rest of the run idle
+ACTIVE_RANGE = 0.85  # otherwise any range that has existed, or the next one
+MERGE_IF_POSSIBLE = 0.7  # few states have two ranges that can be merged
+SPLIT = 0.9  # otherwise a merge of any two ranges, which is mostly refused
+WITH_EXTRAS = 0.1  # headers and a timestamp are only carried along, and make a run harder to read
+
+# Consumers.
+CURSOR_AT_THE_END = 0.3  # a consumer that has caught up races with writes and seals
+CURSOR_AT_THE_START = 0.2  # a new consumer also reads the ancestors, and what has expired
+LATEST_CURSOR = 0.7  # otherwise an older one, as after a consumer's crash
+FOLLOW_LAST_PAGE = 0.7  # otherwise the consumer jumps to the end of a retired range
+CURSOR_IN_OWN_RANGE = 0.7  # otherwise it points into an ancestor
+CURSOR_IN_NO_RANGE = 0.15  # its index is beyond the list of the range's ancestors
+COMMIT_BEYOND_THE_END = 0.5  # otherwise a consume; both have to check their cursor
+FIRST_GROUP = 0.8  # commits conflict only within one group
+READ_PROGRESS = 0.35  # a wrong commit shows to a client only when it reads the position
+READ_COMMIT = 0.4  # the same, for the kind "commit"
+
+# Operators.
+NEW_VNODE = 0.8  # otherwise the request may repeat an earlier one
+NEW_BROKER = 0.6  # if one is waiting; it gives later retirements a place for their copies
+REPEATED_JOIN = 0.25  # a repeat has to succeed, and a different join of that broker must not
+JOIN_WITHOUT_RACK = 0.1  # placement has to cope with a missing attribute
 
 
 @dataclass(frozen=True)
@@ -96,7 +136,7 @@ class Contents:
 
     def group(self, dice: "Random") -> Group:
         """Draw a consumer group, mostly the same."""
-        return GROUPS[0] if dice.random() < 0.8 else GROUPS[1]  # noqa: PLR2004
+        return GROUPS[0] if dice.random() < FIRST_GROUP else GROUPS[1]
 
     def page_size(self, dice: "Random") -> int:
         """Draw the most records that a consumer asks for."""
@@ -131,14 +171,14 @@ class Workload:
         """Draw the operation of a request."""
         dice = self.dice
         last = self.truth.calls.get(RequestId(request.client, request.number - 1))
-        if last is not None and isinstance(last.result, Unavailable) and self._chance(0.5):
-            return last.operation  # the client tries again
-        name = self.names[0] if self._chance(0.5) else dice.choice(self.names)
+        if last is not None and isinstance(last.result, Unavailable) and self._chance(RETRY):
+            return last.operation
+        name = self.names[0] if self._chance(FIRST_TOPIC) else dice.choice(self.names)
         topic = self.truth.topic(name)
-        if not topic.exists and self._chance(0.6):
+        if not topic.exists and self._chance(CREATE_MISSING_TOPIC):
             return CreateTopic(name, dice.randint(1, 3))
-        if topic.range_for(None) is None and self._chance(0.3):
-            return DeleteTopic(name)  # a sealed topic would leave the rest of the run idle
+        if topic.range_for(None) is None and self._chance(DELETE_SEALED_TOPIC):
+            return DeleteTopic(name)
         return self.of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
 
     def of_kind(self, kind: str, request: RequestId, name: TopicName) -> Operation:  # noqa: C901, PLR0911, PLR0912 - one case for each kind
@@ -168,7 +208,8 @@ class Workload:
             case "vnode":
                 vnodes = sorted(self.truth.settings.tokens)
                 waiting = [each for each in vnodes if each not in self.truth.joined]
-                return AddVnode(dice.choice(waiting if waiting and self._chance(0.8) else vnodes))
+                is_new = bool(waiting) and self._chance(NEW_VNODE)
+                return AddVnode(dice.choice(waiting if is_new else vnodes))
             case "keys":
                 keys = [self.contents.key(dice) for _ in range(1 + dice.choice(self.batches))]
                 return self._batch(request, name, keys)
@@ -192,7 +233,7 @@ class Workload:
 
     def _batch(self, request: RequestId, name: TopicName, keys: Sequence[bytes | None]) -> Produce:
         """Draw a record for each key. The values say which request sent them first."""
-        extras = EXTRAS if self._chance(0.1) else ((), Millis(0))
+        extras = EXTRAS if self._chance(WITH_EXTRAS) else ((), Millis(0))
         plain = [
             Record(key, f"{request.client}.{request.number}.{place}".encode(), *extras)
             for place, key in enumerate(keys)
@@ -202,7 +243,7 @@ class Workload:
     def joining(self, broker: Broker) -> AddBroker:
         """Draw the request that lets a broker join with its disk, mostly in a rack."""
         disk = self.truth.stores[broker].disk
-        if self._chance(0.1):
+        if self._chance(JOIN_WITHOUT_RACK):
             return AddBroker(disk)
         return AddBroker(disk, self.contents.attributes(self.dice, self.dice.choice("abcf")))
 
@@ -212,6 +253,7 @@ class Workload:
         return Consume(range_id, self._near_the_end(range_id, lag), 100)
 
     def _near_the_end(self, range_id: RangeId, lag: int) -> Cursor:
+        """Return the cursor that is `lag` records before the acknowledged end of a range."""
         index = len(self.truth.sources(range_id)) - 1
         end = self.truth.promised.get(range_id, 0) - lag
         return Cursor(max(index, 0), Offset(max(end, 0)))
@@ -223,19 +265,19 @@ class Workload:
         """Draw an active range, or now and then any that has existed, or the next one."""
         topic = self.truth.topic(name)
         active = [each for each in sorted(topic.logs) if topic.is_active(each)]
-        if active and self._chance(0.85):
+        if active and self._chance(ACTIVE_RANGE):
             return self.dice.choice(active)
         return RangeId(name, Seq(self.dice.randint(0, len(topic.logs))))
 
     def _cursor(self, range_id: RangeId) -> ConsumeCursor:
         """Draw the start, or a cursor that a page of this range has brought."""
         cursors = [page.cursor for read, page in self._pages() if read == range_id]
-        if self._chance(0.3):
+        if self._chance(CURSOR_AT_THE_END):
             # A consumer that has followed the range, and lacks at most its last record.
             return self._near_the_end(range_id, self.dice.randint(0, 1))
-        if not cursors or self._chance(0.2):
+        if not cursors or self._chance(CURSOR_AT_THE_START):
             return START
-        return cursors[-1] if self._chance(0.7) else self.dice.choice(cursors)
+        return cursors[-1] if self._chance(LATEST_CURSOR) else self.dice.choice(cursors)
 
     def _pages(self) -> list[tuple[RangeId, Page]]:
         """Return each page that a consumer has got, with its range. The latest is last."""
@@ -249,7 +291,7 @@ class Workload:
         """Draw the next request of a consumer that reads a range out, and then a successor."""
         dice, size = self.dice, self.contents.page_size(self.dice)
         pages = [(read, page) for read, page in self._pages() if read.topic == name]
-        if pages and self._chance(0.7):
+        if pages and self._chance(FOLLOW_LAST_PAGE):
             range_id, page = pages[-1]
             if isinstance(page, LastPage) and page.successors:
                 successor = dice.choice(page.successors)
@@ -261,16 +303,17 @@ class Workload:
         return Consume(range_id, self._near_the_end(range_id, dice.choice((0, 0, 1))), size)
 
     def _cursor_by_an_end(self, range_id: RangeId, distance: int) -> Cursor:
-        """Draw a cursor so far beyond the acknowledged end of a range, or of an ancestor."""
+        """Draw a cursor `distance` beyond the acknowledged end of a range, or of an ancestor."""
         sources = self.truth.sources(range_id) or (range_id,)
-        index = len(sources) - 1 if self._chance(0.7) else self.dice.randrange(len(sources))
+        is_own = self._chance(CURSOR_IN_OWN_RANGE)
+        index = len(sources) - 1 if is_own else self.dice.randrange(len(sources))
         end = max(self.truth.promised.get(sources[index], 0), self.truth.log(sources[index]).edge)
         return Cursor(index, Offset(max(0, end + distance)))
 
     def _commit_progress(self, name: TopicName) -> Operation:
         """Draw a commit of a position that a consumer can have reached, or a read of it."""
         group, range_id = self.contents.group(self.dice), self._range(name)
-        if self._chance(0.35):
+        if self._chance(READ_PROGRESS):
             return GetCommitted(group, range_id)
         lag = self.dice.choice((0, 0, 1, 2, 5, 1 << 64))
         return Commit(group, range_id, self._cursor_by_an_end(range_id, -lag))
@@ -279,9 +322,9 @@ class Workload:
         """Draw a read or a commit at a cursor that no page has brought."""
         dice, range_id = self.dice, self._range(name)
         cursor = self._cursor_by_an_end(range_id, dice.choice((1, 1, 1, 2, 1000)))
-        if self._chance(0.15):
+        if self._chance(CURSOR_IN_NO_RANGE):
             cursor = Cursor(len(self.truth.sources(range_id)), Offset(0))
-        if self._chance(0.5):
+        if self._chance(COMMIT_BEYOND_THE_END):
             return Commit(self.contents.group(dice), range_id, cursor)
         return Consume(range_id, cursor, self.contents.page_size(dice))
 
@@ -291,29 +334,34 @@ class Workload:
         operations = [call.operation for call in self.truth.calls.values()]
         joins = [each for each in operations if isinstance(each, AddBroker)]
         waiting = sorted(set(brokers) - self.truth.members())
-        if waiting and self._chance(0.6):
+        if waiting and self._chance(NEW_BROKER):
             return self.joining(dice.choice(waiting))
-        if self._chance(0.25):
+        if self._chance(REPEATED_JOIN):
             return dice.choice([*joins, self.joining(dice.choice(brokers))])
         return RetireBroker(dice.choice(brokers))
 
     def _reshape(self, name: TopicName) -> Operation:
+        """Draw a split of a range, or a merge of two."""
         topic, first = self.truth.topic(name), self._range(name)
         ranges = topic.metadata.ranges
-        if first in ranges and self._chance(0.7):
+        if first in ranges and self._chance(MERGE_IF_POSSIBLE):
             for second in sorted(ranges):
                 if topic.is_active(second) and are_buddies(ranges[first], ranges[second]):
                     return MergeRanges(first, second)
-        return SplitRange(first) if self._chance(0.9) else MergeRanges(first, self._range(name))
+        if self._chance(SPLIT):
+            return SplitRange(first)
+        return MergeRanges(first, self._range(name))
 
     def _commit(self, name: TopicName) -> Operation:
+        """Draw a commit of a small position that may not exist, or a read of a position."""
         group = self.contents.group(self.dice)
-        if self._chance(0.4):
+        if self._chance(READ_COMMIT):
             return GetCommitted(group, self._range(name))
         cursor = Cursor(self.dice.randint(0, 1), Offset(self.dice.randint(0, 5)))
         return Commit(group, self._range(name), cursor)
 
     def _wrong(self, name: TopicName) -> Operation:
+        """Draw a request with a bad argument. Only revision 1 refuses the batch with two keys."""
         range_id, negative = self._range(name), Cursor(0, Offset(-1))
         return self.dice.choice(
             (
