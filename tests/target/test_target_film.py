@@ -92,11 +92,11 @@ def test_a_lesson_leads_to_its_question_and_each_role_cites_a_clause(name):
 def test_without_the_guard_of_a_lesson_an_acknowledged_record_is_cut_off(name, harmed):
     screen = ask(name, at=999, beside=target_lessons()[name].beside)
 
-    assert "lies above a seal" in screen.sides[harmed].violations[0].sentence
-    assert "✓]* (cut off)" in picture(screen, harmed)
+    assert "lies above a seal" in screen.sides[harmed].violations[0].invariant
+    assert "✗]* (lost)" in picture(screen, harmed)
     assert screen.sides[1 - harmed].violations == []
     assert "sealed at" in picture(screen, 1 - harmed)
-    assert "cut off" not in picture(screen, 1 - harmed)
+    assert "✗]* (lost)" not in picture(screen, 1 - harmed)
 
 
 def test_a_reader_leaves_a_lesson_and_comes_back():

@@ -11,8 +11,10 @@ from malachi_model.checker.support.checkouts import INSTALLED, MODELLED
 from malachi_model.checker.support.inputs import FILE_BYTES
 
 MOST_STEPS = 2_000
+"""The most steps of a run. In a run of the target, routine polling does not count."""
+MOST_WITH_POLLING = 50_000
+"""The most steps of any kind. Each request replays its run, so a link must not be endless."""
 DAMAGED = "this link is damaged or cut off ({}): ask for it again"
-"""The packages whose code determines the outcomes of steps."""
 
 
 class ExplorerError(Exception):

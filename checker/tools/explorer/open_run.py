@@ -17,6 +17,7 @@ from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import stages
 from malachi_model.checker.tools.explorer.case_stepping import CallStepper
+from malachi_model.checker.tools.explorer.harms import harm_of
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
 from malachi_model.checker.tools.explorer.subjects import open_subject, refuse_long_run, setup_for
 
@@ -200,9 +201,11 @@ class Walk:
         report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
         if report.trace is not None:
             moves, law = report.trace.moves, report.trace.law
+            way = self.stage.replay(self.path[self.at], moves)
+            failure = self._failure(way, law.name, law.sentence, law.clause)
             return ViolationSearch(
-                f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
-                tuple(each.token for each in self.stage.replay(self.path[self.at], moves)[1:]),
+                f"Yes, in {counted(len(moves), 'step')}. {failure}",
+                tuple(each.token for each in way[1:]),
                 tuple(stages.readable(each.label) for each in moves),
             )
         states, other = counted(report.states, "state"), " other" * bool(broken)
@@ -221,6 +224,12 @@ class Walk:
         )
         return ViolationSearch(said + see * bool(known))
 
+    def _failure(self, way: stages.Path, law: str, sentence: str, clause: str) -> str:
+        """Say what goes wrong at the end of some steps, and then which property that violates."""
+        harm = harm_of(self.stage, way, law)
+        violated = f"That violates the property “{sentence.removesuffix('.')}” ({clause})."
+        return f"{harm.text} {violated}" if harm else violated
+
     def _next_violation(self) -> ViolationSearch:
         """Look for a violation in the remaining steps of a case file that lists frontend calls.
 
@@ -228,8 +237,10 @@ class Walk:
         """
         for each in violations_of_run(self.path).values():
             if each.step > self.at:
+                way = self.path[: each.step + 1]
+                failure = self._failure(way, each.law, each.sentence, each.clause)
                 return ViolationSearch(
-                    f"Yes, at step {each.step} of this run: {each.sentence} ({each.clause})",
+                    f"Yes, at step {each.step} of this run. {failure}",
                     self.tokens[self.at : each.step],
                     tuple(one.label for one in self.path[self.at + 1 : each.step + 1]),
                 )

@@ -11,7 +11,14 @@ from dataclasses import dataclass, field
 
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import snapshots
-from malachi_model.checker.tools.explorer.snapshots import CONSUMERS, LEFT, PRIMARY, DrawnCluster
+from malachi_model.checker.tools.explorer.marks import Mark, worst
+from malachi_model.checker.tools.explorer.snapshots import (
+    CONSUMERS,
+    LEFT,
+    PRIMARY,
+    DrawnCluster,
+    StoredRecord,
+)
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -149,7 +156,31 @@ class ClusterDrawing:
 
     def fact_boxes(self, owner: str) -> list[Box]:
         """Return a box for each line of text about a participant, such as a frontend."""
-        return [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
+        facts = [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
+        for fact in facts:
+            marks = map(self.mark_of, self.cluster.receipts.get(fact.title, ()))
+            if mark := worst(filter(None, marks)):
+                fact.text, fact.style = f"{fact.text.removeprefix('✓ ')}, ✗ {mark}", "harmed"
+        return facts
+
+    def mark_of(self, record: StoredRecord) -> Mark | None:
+        """Return the worst that the run's violations have done to a record, if anything."""
+        return worst(each.mark for each in self.cluster.harmed if each.is_about(record))
+
+    def vanished_boxes(self) -> Iterator[Box]:
+        """Yield a box with the lost records that no copy has, and that would else not be drawn."""
+        stored = [each for each, _ in self.cluster.stored_records()]
+        gone = {
+            each.value
+            for each in self.cluster.harmed
+            if each.mark is Mark.LOST and not any(map(each.is_about, stored))
+        }
+        cells = [
+            Box("record", "", f"{snapshots.record_name(value)} ✗", style="harmed", note=Mark.LOST)
+            for value in sorted(gone)
+        ]
+        if cells:
+            yield Box("segment", "on no broker", boxes=[Box("copy", "no copy", boxes=cells)])
 
     def metadata_boxes(self, listed: Metadata) -> Iterator[Box]:
         """Yield boxes for the metadata: ranges, segments, topic policies and committed offsets."""
@@ -244,8 +275,13 @@ class ClusterDrawing:
         states = ((name, "up" if is_up else "down") for name, is_up in cluster.brokers.items())
         if machines := [Box("broker", name, said, style=said) for name, said in states]:
             yield Box("machines", boxes=machines)
-        known = {*cluster.copies, *self.plane.segments, *(e[0] for e in cluster.acknowledged)}
+        known = {
+            *cluster.copies,
+            *self.plane.segments,
+            *(each.segment_id for each in cluster.acknowledged),
+        }
         yield from map(self.segment_box, sorted(known))
+        yield from self.vanished_boxes()
         if not known:
             yield Box("nothing", text="no record")
 
@@ -256,16 +292,15 @@ class ClusterDrawing:
         edge = None if listed is None else edge_of(listed)
         if listed is not None and self.cluster.brokers:
             held = dict.fromkeys(listed.replica_set, Log(listed.start_offset)) | held
-        rows = [
-            Box(
-                "copy",
-                holder,
-                "primary" * (holder in first),
-                list(self.record_boxes(segment_id, held[holder], edge)),
-                note="" if self.cluster.brokers.get(holder, True) else "down",
-            )
-            for holder in sorted(held, key=lambda each: (each not in {*first, PRIMARY}, each))
-        ]
+        rows = []
+        for holder in sorted(held, key=lambda each: (each not in {*first, PRIMARY}, each)):
+            cells = list(self.record_boxes(segment_id, held[holder], edge))
+            part = "primary" * (holder in first)
+            if listed and holder in self.cluster.brokers and holder not in listed.replica_set:
+                # No consumer is sent to this copy, so none has a position in it.
+                part, cells = "not listed", [each for each in cells if each.kind != "cursor"]
+            note = "" if self.cluster.brokers.get(holder, True) else "down"
+            rows.append(Box("copy", holder, part, cells, note=note))
         if not rows:
             lost = [at for each, at, _ in self.cluster.acknowledged if each == segment_id]
             cells = [Box("record", str(at), "gone", style="missing") for at in sorted(lost)]
@@ -308,13 +343,18 @@ class ClusterDrawing:
         self, segment_id: SegmentId, offset: int, record: Record, edge: int | None
     ) -> Box:
         """Return the box for one stored record."""
-        text = snapshots.format_bytes(record.value)
-        text = f"“{text}”" if text.isdigit() else text  # not to be taken for an offset
-        text += " ✓" * ((segment_id, offset, record.value) in self.cluster.acknowledged)
-        cell = Box("record", str(offset), text)
+        stored, name = (
+            StoredRecord(segment_id, offset, record.value),
+            snapshots.record_name(record.value),
+        )
+        is_acknowledged = stored in self.cluster.acknowledged
+        if mark := self.mark_of(stored):
+            return Box("record", str(offset), f"{name} ✗", style="harmed", note=mark)
         if edge is not None and offset >= edge:
-            cell.style, cell.note = "beyond", "cut off"
-        elif record.key is not None and len(self.plane.ranges) > 1:
+            note = "acknowledged, but cut off" if is_acknowledged else "cut off"
+            return Box("record", str(offset), name, style="beyond", note=note)
+        cell = Box("record", str(offset), f"{name} ✓" if is_acknowledged else name)
+        if record.key is not None and len(self.plane.ranges) > 1:
             cell.note = f"key {snapshots.format_bytes(record.key)}"
         return cell
 

@@ -1,5 +1,6 @@
 """What the explorer is asked, and the screens with which it answers."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -37,19 +38,33 @@ class ScreenRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class Cause:
+    """Why a run has gone wrong, and the rules that were broken or are missing."""
+
+    text: str
+    heading: str
+    """What the rules have to do with it, such as `Broken rule`."""
+    clauses: list[Clause]
+
+
+@dataclass(frozen=True, slots=True)
 class ShownViolation:
     """A broken invariant, or something that an implementation was not allowed to do."""
 
     step: int
     sentence: str
+    """What has gone wrong. It is never the name of an invariant, which would read as good news."""
     clause: str
     rule: str
     """The sentence of the clause that is violated."""
     page: str
     cost: str
-    verb: str = "breaks"
+    verb: str = "goes wrong"
     contradicts: tuple[tuple[int, str], ...] = ()
     """The steps that the violating step contradicts, as pairs of number and label."""
+    invariant: str = ""
+    """The property that is violated, if an invariant has found the violation."""
+    cause: Cause | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +194,9 @@ class Screen:
     film: Film | None = None
 
 
-def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") -> ShownViolation:
+def clause_violation(
+    step: int, sentence: str, name: str, verb: str = "goes wrong"
+) -> ShownViolation:
     """Return a violation of a clause, with the clause's text and the impact on users."""
     clause = next((each for each in clauses() if each.id == name), None)
     if clause is None:
@@ -187,3 +204,15 @@ def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") 
     return ShownViolation(
         step, sentence, name, clause.sentence, clause.page, user_impact(clause), verb
     )
+
+
+def cause_citing(text: str, heading: str, names: Collection[str]) -> Cause:
+    """Return a cause that quotes the rules with these ids."""
+    by_id = {each.id: each for each in clauses()}
+    return Cause(text, heading, [by_id[name] for name in names if name in by_id])
+
+
+def defect_cause(name: str, change: str, broken: Collection[str]) -> Cause:
+    """Return the cause of a violation under a seeded defect, which breaks the rules `broken`."""
+    said = f"The seeded defect {name}: {change[:1].lower()}{change[1:].removesuffix('.')}."
+    return cause_citing(said, "Broken rule", broken)

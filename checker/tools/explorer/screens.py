@@ -8,9 +8,11 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import Finding
 from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.model.promises.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.messages import ShownStep, keep_relevant_holes
 from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, sequence_svg
 from malachi_model.checker.support.errors import ModelError
@@ -20,9 +22,12 @@ from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import links, open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
+from malachi_model.checker.tools.explorer.causes import cause_of
 from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
+from malachi_model.checker.tools.explorer.harms import Harm, harm_of
 from malachi_model.checker.tools.explorer.lessons import all_lessons, lessons
 from malachi_model.checker.tools.explorer.links import version
+from malachi_model.checker.tools.explorer.marks import Mark, as_sentence
 from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
 from malachi_model.checker.tools.explorer.picture import Box, draw_clusters, mark_changes
 from malachi_model.checker.tools.explorer.screen_types import (
@@ -33,7 +38,8 @@ from malachi_model.checker.tools.explorer.screen_types import (
     ShownViolation,
     clause_violation,
 )
-from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path, readable
+from malachi_model.checker.tools.explorer.snapshots import DrawnCluster
+from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path, Stepper, readable
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
 from malachi_model.spec.premises import in_words
 
@@ -93,8 +99,10 @@ def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
 def diagram_of(walk: Walk) -> str:
     """Return the run up to the current step as a sequence diagram in SVG."""
     scene = diagram_of_steps(shown_steps(walk)[: walk.at], walk.subject.scope)
-    broken = violations_of_run(walk.past).values()
-    notes = [f"Step {each.step} breaks {each.clause}: {each.sentence}" for each in broken]
+    notes = [
+        f"Step {each.step} {each.verb}: {each.sentence} Violated: “{each.invariant}”"
+        for each in shown_violations(walk.stage, walk.past, walk.rule, "")
+    ]
     return sequence_svg(scene, walk.subject.title, notes)
 
 
@@ -207,7 +215,7 @@ def panels_of(walk: Walk) -> list[Panel]:
     stage, past = walk.stage, walk.past
     path, notes = walk.replay_under(walk.beside) if walk.beside else (past[:-1] or past, [])
     beside = walk.subject.stepper_for(walk.beside or walk.rule)
-    clusters = (stage.cluster(past[-1]), beside.cluster(path[-1]))
+    clusters = (drawn_cluster(stage, past), drawn_cluster(beside, path))
     own, other = draw_clusters(*clusters, has_ranges=stage.has_ranges)
     mark_changes(own, other)
     is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts
@@ -223,8 +231,10 @@ def panels_of(walk: Walk) -> list[Panel]:
 def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Panel:
     """Return one panel: the picture of a state with its verdict."""
     stage, case = walk.subject.stepper_for(rule), walk.subject.case
-    broken = list(shown_violations(path, rule, case.breaks.law if case and case.breaks else ""))
-    verdict = f"{counted(len(broken), 'invariant')} broken"
+    broken = list(
+        shown_violations(stage, path, rule, case.breaks.law if case and case.breaks else "")
+    )
+    verdict = f"{counted(len(broken), 'invariant')} violated"
     if not broken:
         judged = len(stage.laws)
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
@@ -240,24 +250,64 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
     )
 
 
-def shown_violations(path: Path, rule: str, first: str) -> Iterator[ShownViolation]:
-    """Yield the first violation of each invariant that a run breaks, the latest step first.
+def harms_of_run(stage: Stepper, path: Path) -> dict[Violated, Harm | None]:
+    """Return the first violation of each invariant that a run breaks, with its harm."""
+    # Under other rules, a run repeats its state for each step that cannot happen there.
+    return {
+        each: harm_of(stage, list(dict.fromkeys(path[: each.step + 1])), each.law)
+        for each in violations_of_run(path).values()
+    }
 
-    Within one step, the invariant named `first` comes before the others.
+
+def drawn_cluster(stage: Stepper, path: Path) -> DrawnCluster:
+    """Return the cluster at the end of a run, with the records that the run has harmed."""
+    harms = filter(None, harms_of_run(stage, path).values())
+    harmed = tuple(record for harm in harms for record in harm.records)
+    return replace(stage.cluster(path[-1]), harmed=harmed)
+
+
+def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Iterator[ShownViolation]:
+    """Yield the violations of a run: those that lose a record first, and else the latest first.
+
+    Within one step, those with a harm come first, and then the invariant named `first`.
     """
-    for each in sorted(
-        violations_of_run(path).values(), key=lambda one: (-one.step, one.law != first)
-    ):
-        plain = clause_violation(each.step, each.sentence, each.clause)
-        match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
-            case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
-                cost and (law == each.law)
-            ):
-                cost = f"{cost[0].upper()}{cost[1:].removesuffix('.')}."
-            case _:
-                cost = plain.cost
-        cost += f" This is the known counterexample {each.finding}." if each.finding else ""
-        yield replace(plain, cost=cost)
+    harms = harms_of_run(stage, path)
+
+    def rank(violation: Violated) -> tuple[bool, int, bool, bool, bool]:
+        harm = harms[violation]
+        marks = [record.mark for record in harm.records] if harm else []
+        return Mark.LOST not in marks, -violation.step, not marks, not harm, violation.law != first
+
+    for each in sorted(harms, key=rank):
+        harm = harms[each]
+        said = (
+            harm.text
+            if harm
+            else f"The cluster does not behave as the rule {each.clause} requires."
+        )
+        plain = clause_violation(each.step, said, each.clause)
+        # A harm that names its records is plainer than any guess at what the violation can cost.
+        cost = (
+            ""
+            if harm and (harm.records or each.law in GUARANTEES)
+            else cost_of(each, rule) or plain.cost
+        )
+        cause = cause_of(each, rule, path)
+        if cause is not None and each.finding:
+            known = f"{cause.text} This is the known counterexample {each.finding}."
+            cause = replace(cause, text=known)
+        yield replace(plain, cost=cost, invariant=each.sentence.removesuffix("."), cause=cause)
+
+
+def cost_of(violation: Violated, rule: str) -> str:
+    """Return what users see of the finding or assumption behind a violation; "" if it has none."""
+    match evidence_named((violation.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
+        case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
+            cost and law == violation.law
+        ):
+            return as_sentence(cost)
+        case _:
+            return ""
 
 
 def guide_of(walk: Walk) -> Guide | None:

@@ -20,6 +20,7 @@ FILES = {
     "/explorer.js": ("explorer.js", "text/javascript"),
     "/film.css": ("film.css", "text/css"),
     "/film.js": ("film.js", "text/javascript"),
+    "/preview.js": ("preview.js", "text/javascript"),
     "/stage.js": ("stage.js", "text/javascript"),
     "/engine.js": ("engine-server.js", "text/javascript"),
 }

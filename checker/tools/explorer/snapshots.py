@@ -6,7 +6,7 @@ needs no code here. A part of an unknown type is shown as it is in counterexampl
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -20,6 +20,7 @@ from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.marks import Mark
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View
@@ -53,6 +54,28 @@ class MessageInFlight(NamedTuple):
     is_answer: bool = False
 
 
+class StoredRecord(NamedTuple):
+    """A record at its place in a segment."""
+
+    segment_id: SegmentId
+    offset: int
+    value: bytes
+
+
+class HarmedRecord(NamedTuple):
+    """A record that a violation has harmed. It needs no place if no other has its value."""
+
+    mark: Mark
+    value: bytes
+    segment_id: SegmentId | None = None
+    offset: int | None = None
+
+    def is_about(self, record: StoredRecord) -> bool:
+        """Return whether this is the given record."""
+        is_there = (self.segment_id, self.offset) == (record.segment_id, record.offset)
+        return self.value == record.value and (self.segment_id is None or is_there)
+
+
 @dataclass(slots=True)
 class DrawnCluster:
     """Everything that the explorer draws of one state."""
@@ -67,15 +90,51 @@ class DrawnCluster:
     copies: dict[SegmentId, dict[str, Log]] = field(default_factory=lambda: defaultdict(dict))
     brokers: dict[str, bool] = field(default_factory=dict)
     """Whether each broker is up, in models where brokers can stop."""
-    acknowledged: set[tuple[SegmentId, int, bytes]] = field(default_factory=set)
+    acknowledged: set[StoredRecord] = field(default_factory=set)
+    receipts: dict[str, set[StoredRecord]] = field(default_factory=dict)
+    """The records of each acknowledged batch, by the title of its line under `PRODUCERS`."""
+    delivered: set[StoredRecord] = field(default_factory=set)
+    """What consumers were given, in models that keep that."""
+    pages: list[tuple[RangeId, vocabulary.ConsumeCursor, vocabulary.Page]] = field(
+        default_factory=list
+    )
+    """The pages on their way to consumers, each after the range and cursor that were asked for."""
+    harmed: tuple[HarmedRecord, ...] = ()
     cursors: list[tuple[str, RangeId, vocabulary.ConsumeCursor]] = field(default_factory=list)
     facts: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
     """Further facts to display, grouped by the participant that they describe."""
 
     def acknowledge(self, batch: Acknowledged) -> None:
         """Record that the records of a batch were acknowledged to a client at their offsets."""
-        for offset, record in enumerate(batch.records, batch.first):
-            self.acknowledged.add((batch.segment_id, offset, record.value))
+        self.acknowledged |= records_of(batch)
+
+    def stored_records(self) -> Iterator[tuple[StoredRecord, vocabulary.Record]]:
+        """Yield each record of each copy, after its place."""
+        for segment_id, held in self.copies.items():
+            for log in held.values():
+                for offset, record in enumerate(log.records, log.start):
+                    yield StoredRecord(segment_id, offset, record.value), record
+
+    def holders_of(self, record: StoredRecord) -> list[str]:
+        """Return the names of the copies that have a record at its place."""
+        return [
+            holder
+            for holder, log in self.copies.get(record.segment_id, {}).items()
+            if log.start <= record.offset < log.end
+            and log.records[record.offset - log.start].value == record.value
+        ]
+
+
+def records_of(batch: Acknowledged) -> set[StoredRecord]:
+    """Return the records of an acknowledged batch, at the offsets that the client was told."""
+    placed = enumerate(batch.records, batch.first)
+    return {StoredRecord(batch.segment_id, offset, record.value) for offset, record in placed}
+
+
+def record_name(value: bytes) -> str:
+    """Return a record's value as its name. A number is quoted, so as not to look like an offset."""
+    text = format_bytes(value)
+    return f"“{text}”" if text.isdigit() else text
 
 
 def format_span(first: int, last: int) -> str:
@@ -152,7 +211,9 @@ def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> boo
                 held |= {PRIMARY: value.primary, FOLLOWERS: value.majority}
         case Map() if name == "past":
             cluster.acknowledged |= {
-                (each, one.offset, one.value) for each, held in value.items() for one in held
+                StoredRecord(each, one.offset, one.value)
+                for each, held in value.items()
+                for one in held
             }
         case Map() if all(
             isinstance(each, SegmentId) and isinstance(held, Log | Map)
@@ -183,6 +244,7 @@ def _add_batch_or_fence(cluster: DrawnCluster, owner: str, name: str, value: Has
             told = "failed"
         case Acknowledged():
             cluster.acknowledge(value)
+            cluster.receipts[f"batch {name}"] = records_of(value)
             told = f"✓ acknowledged at {format_span(value.first, value.last)}"
         case Expired(first, last):
             told = f"acknowledged at {format_span(first, last)}, and expired since"
@@ -211,11 +273,7 @@ def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool
                 cluster.facts[PRODUCERS][format_records(request.records)] = f"held by {who}"
         case History():
             cluster.acknowledged |= {
-                (each, offset, record.value)
-                for each, held in cluster.copies.items()
-                for log in held.values()
-                for offset, record in enumerate(log.records, log.start)
-                if record.value in value.acknowledged
+                each for each, _ in cluster.stored_records() if each.value in value.acknowledged
             }
             told = ", ".join(map(format_bytes, sorted(value.acknowledged)))
             cluster.facts[PRODUCERS]["acknowledged"] = told or "nothing"
@@ -272,11 +330,17 @@ def _add_other_state(
             _add_batch_or_fence(cluster, owner, name, fence)
         case part.Consumer(range_id, cursor, asked):
             cluster.cursors.append((name, range_id, cursor))
+            page = asked and asked.answer
+            cluster.pages += [(range_id, cursor, page)] if isinstance(page, vocabulary.Page) else []
             facts[CONSUMERS] |= (
                 {} if asked is None else {f"page for {name}": page_in_words(asked.answer)}
             )
         case part.Reader():
             cluster.cursors.append((name, part.RANGE, value.cursor))
+            cluster.delivered |= {
+                StoredRecord(each.segment_id, each.record.offset or 0, each.record.value)
+                for each in value.delivered
+            }
             facts[CONSUMERS]["was given"] = (
                 format_records(e.record for e in value.delivered) or "nothing"
             )
@@ -339,7 +403,7 @@ def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
         records = (vocabulary.Record(None, b"record"),) * store.appended
         cluster.copies[each][PRIMARY] = Log(listed.start, records, latch)
         cluster.acknowledged |= {
-            (each, listed.start + n, b"record") for n in parts[f"acked s{seq}"]
+            StoredRecord(each, listed.start + n, b"record") for n in parts[f"acked s{seq}"]
         }
         cluster.messages += [
             MessageInFlight(

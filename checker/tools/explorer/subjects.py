@@ -400,11 +400,11 @@ def failure_in(case: CallCase) -> SavedFailure | None:
     return SavedFailure(last, heading.about, heading.clauses[0], verb)
 
 
-def refuse_long_run(steps: int) -> None:
+def refuse_long_run(steps: int, most: int = MOST_STEPS, unit: str = "steps") -> None:
     """Raise ExplorerError if a run has too many steps to show."""
-    if steps > MOST_STEPS:
+    if steps > most:
         raise ExplorerError(
-            f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}: `malachi-model"
+            f"this run has {steps:,} {unit}, and the explorer takes {most:,}: `malachi-model"
             " judge --story` replays longer cases"
         )
 

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 from malachi_model.checker.model.network.truth import Truth, disk_name, request_name, segment_name
 from malachi_model.checker.tools.explorer.picture import Box
+from malachi_model.checker.tools.explorer.target_harms import Marks
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Disk, Segment
@@ -15,25 +16,27 @@ MOST_CELLS = 5
 
 
 def columns_of(
-    truth: Truth, lost: Collection[Disk], proposed: Iterable[Segment] = ()
+    truth: Truth, lost: Collection[Disk], marks: Marks, proposed: Iterable[Segment] = ()
 ) -> Iterator["Column"]:
     """Yield a column for each segment that is listed or proposed, or that a disk still has."""
     for name in sorted(truth.listings):
         for segment in sorted(truth.segments_ever(name), key=lambda each: each.id):
-            column = Column(truth, segment, lost)
+            column = Column(truth, segment, lost, marks)
             statuses = {copy.status for copy in column.copies.values()}
             if column.is_listed or statuses - {Status.REMOVED}:
                 yield column
     for head in {each.id: each for each in proposed}.values():
         # A vnode that has handed a topic over may still have a proposal for it.
         if head.id.seq >= truth.log(head.id.range_id).next_seq:
-            yield Column(truth, head, lost)
+            yield Column(truth, head, lost, marks)
 
 
 class Column:
     """One segment in the picture: its offsets, and what each store has of them."""
 
-    def __init__(self, truth: Truth, segment: Segment, lost: Collection[Disk]) -> None:
+    def __init__(
+        self, truth: Truth, segment: Segment, lost: Collection[Disk], marks: Marks
+    ) -> None:
         self.segment = segment
         self.name = segment_name(segment.id)
         self.is_listed = truth.topic(segment.id.range_id.topic).segment(segment.id) is not None
@@ -44,12 +47,21 @@ class Column:
             if segment.id in store.copies and store.disk not in lost
         }
         self.lost = [disk for disk in segment.replicas if disk in lost]
+        self.written = truth.written.get(segment.id)
         self.seal = None if segment.seal is None else segment.seal.end
         self.acknowledged = _acknowledged_end(truth, segment)
         self.owed = max(self.acknowledged, self.seal or 0)
         """The end of the records that consumers have to get."""
         ends = {segment.start, self.acknowledged, self.owed, self.seal or segment.start}
         ends |= {copy.span.end for copy in self.copies.values()}
+        self.marks = {offset: mark for (at, offset), mark in marks.items() if at == segment.id}
+        # The records that share a cell have the same mark.
+        ends |= {
+            end
+            for offset in self.marks
+            for end in (offset, offset + 1)
+            if self.marks.get(end - 1) != self.marks.get(end)
+        }
         if max(ends) - segment.start <= MOST_CELLS:
             ends |= set(range(segment.start, max(ends)))
         self.ends = sorted(ends)
@@ -103,11 +115,13 @@ class Column:
             is_missed = self._is_replica(store) and end <= self.owed
             return Box("record", offsets, "missing", style="missing") if is_missed else Box("blank")
         text = request_name(requests[0]) if len(requests) == 1 else f"{len(requests)} records"
-        if end <= self.acknowledged:
-            text += " ✓"
+        if self.written is not None and requests != self.written.between(start, end).requests:
+            return Box("record", offsets, f"{text} ✗", style="harmed", note="wrong record")
+        if start in self.marks:
+            return Box("record", offsets, f"{text} ✗", style="harmed", note=self.marks[start])
         if self.seal is not None and start >= self.seal:
             return Box("record", offsets, text, style="beyond", note="cut off")
-        return Box("record", offsets, text)
+        return Box("record", offsets, f"{text} ✓" if end <= self.acknowledged else text)
 
     def _marked(
         self, cells: list[Box], fence: int | None = None, *, is_labelled: bool = False

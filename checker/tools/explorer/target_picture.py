@@ -17,6 +17,11 @@ from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.explorer.picture import Box
 from malachi_model.checker.tools.explorer.target_copies import Column, columns_of
+from malachi_model.checker.tools.explorer.target_harms import (
+    lost_requests,
+    marks_of,
+    wrongly_answered,
+)
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
@@ -43,6 +48,7 @@ WORDS = {
     "missing": "This replica lacks a record that is acknowledged, or below the seal.",
     "✗, disk lost": "The segment still lists a disk that this broker has lost.",
     "cut off": "The record lies above the seal, so no consumer gets it.",
+    "✗ lost, ✗ skipped": "A violation has harmed this record or this reply.",
     "closes": "The node fences a segment's replicas, levels their copies, and asks for the seal.",
     "seal 2": "The vnode has recorded the segment's end. Its last record has the offset 1.",
     "view": "A node's copy of a topic. It is often a little old.",
@@ -66,7 +72,9 @@ def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
     # A defect can give a new disk the id of a lost one.
     in_use = {network.store_of(each).disk for each in layout.brokers if each not in network.dead}
     proposed = [each.head for vnode in _vnodes(network) for each in vnode.proposals.values()]
-    columns = list(columns_of(player.truth, player.losses.disks - in_use, proposed))
+    columns = list(
+        columns_of(player.truth, player.losses.disks - in_use, marks_of(player), proposed)
+    )
     membership = membership_of(network)
 
     def draw(name: str) -> Box:
@@ -79,7 +87,7 @@ def draw_network(player: Player, requests: Collection[RequestId]) -> list[Box]:
         note = "dead" if name in network.dead else state
         return Box("node", name, type(node).__name__.lower(), boxes, style=state, note=note)
 
-    clients = Box("node", CLIENTS, boxes=[Box("fact", *each) for each in _calls(player, requests)])
+    clients = Box("node", CLIENTS, boxes=list(_calls(player, requests)))
     callers = [clients, *map(draw, (*layout.frontends, *layout.coordinators))]
     ruler = Box("ruler", "offsets", boxes=[column.ruler() for column in columns])
     keepers = [*map(draw, sorted(layout.settings.tokens)), ruler, *map(draw, layout.brokers)]
@@ -224,7 +232,17 @@ def _of_coordinator(coordinator: Coordinator) -> Facts:
         )
 
 
-def _calls(player: Player, requests: Collection[RequestId]) -> Facts:
+def _calls(player: Player, requests: Collection[RequestId]) -> Iterator[Box]:
+    lost, wrong = lost_requests(player), wrongly_answered(player)
     for call in (each for each in player.truth.calls.values() if each.request in requests):
         result = "no answer yet" if call.result is None else wording.result_text(call.result)
-        yield request_name(call.request), f"{wording.operation_text(call.operation)} => {result}"
+        name, text = (
+            request_name(call.request),
+            f"{wording.operation_text(call.operation)} => {result}",
+        )
+        if call.request in lost:
+            yield Box("fact", name, f"{text}, ✗ lost", style="harmed")
+        elif call.request in wrong:
+            yield Box("fact", name, f"{text}, ✗ wrong", style="harmed")
+        else:
+            yield Box("fact", name, text)

@@ -3,7 +3,11 @@
 from bisect import bisect_left
 from dataclasses import replace
 
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, defects_in
+from malachi_model.checker.model.defects.target.catalogue import (
+    TARGET_DEFECTS,
+    defects_in,
+    target_defect_named,
+)
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Deliver
 from malachi_model.checker.model.network.codecs import message_id_text
@@ -24,9 +28,11 @@ from malachi_model.checker.tools.explorer.screen_types import (
     ScreenRequest,
     ShownViolation,
     clause_violation,
+    defect_cause,
 )
 from malachi_model.checker.tools.explorer.subjects import SPECIFIED, TARGET, MenuEntry
 from malachi_model.checker.tools.explorer.target_film import ROUTINE, film_of
+from malachi_model.checker.tools.explorer.target_harms import harm_sentence
 from malachi_model.checker.tools.explorer.target_lessons import guide_of, open_lesson
 from malachi_model.checker.tools.explorer.target_picture import WORDS, draw_network, node_values
 from malachi_model.checker.tools.explorer.target_routine import is_routine, next_by_itself
@@ -244,7 +250,7 @@ def _compared(now: TargetWalk, beside: str) -> list[Panel]:
 
 
 def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
-    broken = [_violation(len(walk.steps), breach) for breach in walk.player.breaches]
+    broken = [_violation(walk, breach) for breach in walk.player.breaches]
     verdict = verdict_of(walk)
     return Panel(
         walk.rule_in_words,
@@ -258,17 +264,23 @@ def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
     )
 
 
-def _violation(step: int, breach: Breach) -> ShownViolation:
-    """Return a breach with its clause. Its harm is known, so no possible cost is named."""
-    sentence = f"{in_words(breach.invariant)} Here, {breach.harm}."
-    shown = clause_violation(step, sentence, statement_of(breach.invariant).clause)
-    return replace(shown, cost="")
+def _violation(walk: TargetWalk, breach: Breach) -> ShownViolation:
+    """Return a breach with its cause. Its harm is known, so no possible cost is named."""
+    harm = harm_sentence(walk.player, breach)
+    shown = clause_violation(len(walk.steps), harm, statement_of(breach.invariant).clause)
+    defect = target_defect_named(walk.rule)
+    return replace(
+        shown,
+        cost="",
+        invariant=in_words(breach.invariant).removesuffix("."),
+        cause=defect_cause(defect.name, defect.change, [defect.clause]) if defect else None,
+    )
 
 
 def _diagram(walk: TargetWalk) -> str:
     player = walk.player
     diagram = diagram_of_run(player.network.layout, player.played[-MOST_DRAWN:])
-    notes = [breach.harm for breach in player.breaches]
+    notes = [harm_sentence(player, breach) for breach in player.breaches]
     if len(player.played) > MOST_DRAWN:
         notes.append(f"Only the last {MOST_DRAWN} messages and actions are drawn.")
     return sequence_svg(diagram, walk.subject.title, notes)

@@ -33,7 +33,13 @@ from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown
-from malachi_model.checker.tools.explorer.links import ExplorerError, checksum, unpack
+from malachi_model.checker.tools.explorer.links import (
+    MOST_STEPS,
+    MOST_WITH_POLLING,
+    ExplorerError,
+    checksum,
+    unpack,
+)
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice
 from malachi_model.checker.tools.explorer.subjects import (
     SPECIFIED,
@@ -43,7 +49,7 @@ from malachi_model.checker.tools.explorer.subjects import (
 )
 from malachi_model.checker.tools.explorer.target_old_runs import old_run
 from malachi_model.checker.tools.explorer.target_picture import membership_of
-from malachi_model.checker.tools.explorer.target_routine import is_polling, ticks
+from malachi_model.checker.tools.explorer.target_routine import is_polling, is_routine, ticks
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId
@@ -114,7 +120,7 @@ def open_target(name: str, packed_case: str, revision: int = LATEST) -> TargetSu
 
 
 def _subject_of(case: TargetCase) -> TargetSubject:
-    refuse_long_run(len(case.steps))
+    refuse_long_run(len(case.steps), MOST_WITH_POLLING)
     script, heading = target_cases.script_of(case), case.heading
     rule = case.defect or SPECIFIED
     return TargetSubject(heading.name, heading.about, script.layout, rule, script.steps)
@@ -160,6 +166,8 @@ class TargetWalk:
         """How many actions had happened at the start, and after each step."""
         self.followed = 0
         """How many of the first steps are those of the stored run."""
+        self.counted = 0
+        """How many of the steps count towards the limit: all but routine polling."""
         self.was_service_due: bool | None = None
         """None unless the last step ended the faults."""
 
@@ -193,7 +201,7 @@ class TargetWalk:
 
     def play(self, token: str, step: Step) -> None:
         """Take a step. Raises StepError if it cannot happen, and ModelError if a role raises."""
-        refuse_long_run(len(self.steps) + 1)
+        refuse_long_run(len(self.steps) + 1, MOST_WITH_POLLING)
         label = self.label_of(step)
         if (reason := target_cases.why_impossible(self.player, step)) is not None:
             raise StepError(len(self.steps) + 1, reason)
@@ -205,6 +213,9 @@ class TargetWalk:
                 self.was_service_due = Service(self.player, step).play()
             else:
                 self.player.do(step)
+        if isinstance(step, Serve) or not is_routine(self.player.network, self.player.played[-1]):
+            self.counted += 1
+            refuse_long_run(self.counted, MOST_STEPS, "steps besides routine polling")
         self.tokens.append(token)
         self.steps.append(step)
         self.labels.append(label)
@@ -270,7 +281,7 @@ class TargetWalk:
     def _recorded_step(self) -> Step | None:
         """Return the next step of the stored run, unless the user has left that."""
         is_followed = self.followed == len(self.steps) and not self.player.breaches
-        left = self.subject.recorded[len(self.tokens) :]
+        left = self.subject.recorded[len(self.tokens) : len(self.tokens) + 1]
         return left[0] if is_followed and left else None
 
     def offers(self) -> Iterator[Offer]:

@@ -20,6 +20,7 @@ from malachi_model.checker.tools.explorer.screen_types import (
     Panel,
     Screen,
     ScreenRequest,
+    ShownViolation,
 )
 from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
@@ -40,7 +41,8 @@ HELP = f"""\
 c, y      could this break? Search from here; y follows the run found, or searches longer
 a N       answer the question of a lesson
 {MARKS}
-[0: x ✓] is the acknowledged record x at offset 0. The fence is where a broker's copy was fenced, \
+[0: x ✓] is the acknowledged record x at offset 0, and ✗ marks a record that a violation has \
+harmed. The fence is where a broker's copy was fenced, \
 and the seal is where the control plane says that the segment ends."""
 GO_ON = "n         go on: to the next task, or to the next action that is no routine polling"
 MORE = "m         list all steps that can happen next"
@@ -108,9 +110,23 @@ def panel_lines(side: Panel) -> Iterator[str]:
     yield f"{side.verdict}."
     for each in side.violations:
         yield f"! Step {each.step} {each.verb}: {each.sentence}"
-        yield f"    {each.clause}: {each.rule}"
-        yield from [f"    What it can cost: {each.cost}"] * bool(each.cost)
-        yield from (f"    It contradicts step {at}: {label}" for at, label in each.contradicts)
+        is_repeated = each is not side.violations[0] and each.cause == side.violations[0].cause
+        yield from (f"    {line}" for line in violation_lines(each, has_cause=not is_repeated))
+
+
+def violation_lines(violation: ShownViolation, *, has_cause: bool) -> Iterator[str]:
+    """Yield what follows the harm of a violation: the property, the cause and the rule."""
+    if violation.cost:
+        yield f"What it can cost: {violation.cost}"
+    if violation.invariant:
+        yield f"Violated property: “{violation.invariant}”"
+    cause = violation.cause
+    if cause is None:
+        yield f"{violation.clause}: {violation.rule}"
+    elif has_cause:
+        yield f"Cause: {cause.text}"
+        yield from (f"{cause.heading}: {each.id} {each.title}" for each in cause.clauses)
+    yield from (f"It contradicts step {at}: {label}" for at, label in violation.contradicts)
 
 
 def step_lines(screen: Screen) -> list[str]:

@@ -225,7 +225,7 @@ def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
     screen = look(finished("lesson-2").link, beside="D03")
 
     assert "[1: f2.1.1 ✓]* |seal 2|* |fence 2|" in picture(screen, 0)
-    assert "|seal 1|* [1: f2.1.1 ✓]* (cut off) |fence 2|" in picture(screen, 1)
+    assert "|seal 1|* [1: f2.1.1 ✗]* (lost) |fence 2|" in picture(screen, 1)
     swapped = look(screen.link, swap=True)
     assert swapped.sides[0].violations == screen.sides[1].violations != []
     assert verdict_when_saved(swapped) == "as expected"
@@ -234,7 +234,7 @@ def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
 def test_a_remedy_beside_its_finding_keeps_the_invariant():
     without, healed = look("F6", at=END, beside="F6-remedy").sides
 
-    assert without.violations[0].sentence not in {each.sentence for each in healed.violations}
+    assert without.violations[0].invariant not in {each.invariant for each in healed.violations}
     assert healed.notes
 
 
@@ -338,7 +338,7 @@ def test_the_terminal_steps_searches_compares_and_saves(tmp_path, monkeypatch, c
     assert main(["explore", "roll", "--terminal"]) == Exit.OK
 
     said = " ".join(capsys.readouterr().out.split())
-    for each in ("Choose a number from 1", "Yes, in 2 steps", "Step 3 breaks", "File exists"):
+    for each in ("Choose a number from 1", "Yes, in 2 steps", "Step 3 goes wrong", "File exists"):
         assert each in said
     assert load_case(file).breaks.step == 3
 

@@ -97,7 +97,7 @@ def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
     assert text(page, ".why").startswith("Right.")
     if lesson.beside:
         tap(page, page.get_by_text(lesson.what_if))
-        assert "cut off" in text(page, ".cluster:has(.violation)")
+        assert "lost" in text(page, ".cluster:has(.violation) .record.harmed")
         assert text(page, ".why").startswith("Right.")
 
 
@@ -149,3 +149,29 @@ def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, serve
     page.wait_for_selector("#diagram img")
     page.set_viewport_size({"width": 390, "height": 800})
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
+
+
+def test_the_first_page_moves_unless_it_is_paused_or_the_reader_prefers_that(page, server):
+    page.emulate_media(reduced_motion="reduce")
+    page.goto(server.address)
+    page.wait_for_selector("#preview .flight")
+    first = text(page, "#preview-step")
+    assert (text(page, "#preview-play"), page.evaluate("previewing")) == ("Play", None)
+
+    page.emulate_media(reduced_motion="no-preference")
+    page.reload()
+    page.wait_for_function("reelPlace > 0", polling=100)
+    page.click("#preview-play")
+    assert text(page, "#preview-step") != first
+    assert (text(page, "#preview-play"), page.evaluate("previewing")) == ("Play", None)
+    assert page.url == server.address
+
+    page.click("#preview-play")
+    page.click("text=One guard off")
+    page.wait_for_selector("#film .due")
+    assert page.evaluate("previewing") is None
+    page.keyboard.press("End")
+    assert "p1.1 was lost" in text(page, ".harm")
+    assert "lost" in text(page, ".record.harmed")
+    page.click("text=Broken rule")
+    page.wait_for_selector(".violation >> text=is not in the replica set")

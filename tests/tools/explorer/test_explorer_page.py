@@ -59,9 +59,9 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
     assert text(page, ".why").startswith("Right.")
 
     page.click("text=What if f1 recorded its counter?")
-    assert "cut off" in text(page, ".side + .side")
+    assert "lost" in text(page, ".side + .side .record.harmed")
     page.reload()
-    assert "What it can cost" in text(page, ".side + .side")
+    assert "Broken rule: ROL-3" in text(page, ".side + .side")
     for width, scheme in ((390, "light"), (390, "dark"), (1400, "dark"), (1400, "light")):
         page.set_viewport_size({"width": width, "height": 800})
         page.emulate_media(color_scheme=scheme)
@@ -154,7 +154,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     page.context.set_offline(True)
     page.goto(f"{tmp_path.as_uri()}/index.html#open=D02&at=3")
 
-    assert "Step 3 breaks" in text(page, "main")
+    assert "Step 3 goes wrong" in text(page, "main")
     assert "Mozilla Public License" in (tmp_path / "LICENSE-pyodide.txt").read_text()
     for asked in (
         {"link": "D02", "at": 1, "search": 60, "beside": "specified"},
@@ -169,6 +169,8 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
         there = page.evaluate("(asked) => engine.ask(asked)", json.dumps(asked))
         assert json.loads(there)["screen"] == json.loads(answer(json.dumps(asked)))["screen"]
 
+    page.goto(f"{tmp_path.as_uri()}/index.html#")
+    page.wait_for_selector("#preview .flight")
     page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=31")
     page.click(".flight.due")
     page.click("#menu .ahead")

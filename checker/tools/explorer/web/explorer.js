@@ -107,6 +107,7 @@ function showPage(title, about, part) {
   fill($("title"), title);
   fill($("about"), about);
   for (const each of ["home", "walk"]) $(each).hidden = each !== part;
+  if (part !== "home") stopPreview();
 }
 
 function showCatalog({ catalog, questions }) {
@@ -127,6 +128,7 @@ function showCatalog({ catalog, questions }) {
       ), { open: Boolean(wanted) })));
   };
   $("filter").oninput();
+  startPreview();
 }
 
 // The frames of a film share one entry of the history. Browsers limit how often that may change.
@@ -150,6 +152,7 @@ function show(screen, milliseconds = 0) {
   showPage(screen.title, [screen.about, !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
   notify(screen.notices);
   $("walk").classList.toggle("two", screen.sides.length > 1);
+  $("walk").classList.toggle("failed", screen.sides.some((each) => each.violations.length));
   $("walk").classList.toggle("log", screen.is_log);
   $("walk").classList.toggle("target", screen.scope === "target");
   fill($("now"), screen.at && make("small", `Step ${screen.at} `), screen.labels[screen.at]);
@@ -200,9 +203,9 @@ function box({ kind, title, text, boxes, style, note, is_changed, was }) {
   const isPanel = ["plane", "frontend", "brokers", "card"].includes(kind);
   const words = (title || text) && make(`${isPanel ? "h3" : "div"} words`,
     title && make("span name", kind === "record" ? `offset ${title}` : title), " ",
-    text && make("span text", text, was && !shown.beside && was.length < 8 && make("small", ` (was ${was})`)), " ",
+    text && make("span text", text, was && !shown?.beside && was.length < 8 && make("small", ` (was ${was})`)), " ",
     note && make("span remark", note),
-    is_changed && make("span unseen", shown.beside ? " (differs)" : " (changed)"));
+    is_changed && make("span unseen", shown?.beside ? " (differs)" : " (changed)"));
   if (Object.hasOwn(HINTS, title)) words.title = HINTS[title];
   return make(`div ${kind} ${style} ${is_changed ? "changed" : ""}`, words,
     boxes.length && make("div inside", boxes.map(box)));
@@ -220,13 +223,15 @@ function rulesHeading({ rules }, index) {
 }
 
 function verdictOf({ verdict, violations, notes, laws, is_excused }) {
+  const [first, ...others] = violations;
   return make("div",
     folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
       [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
       [make("p", "These invariants are checked at each step:"), make("ul", laws.map((each) => make("li", each)))]),
-    violations.slice(0, 1).map(violation),
-    violations.length > 1 && make("details more", make("summary", "Also broken: ",
-      violations.slice(1).map((each) => `${each.sentence} `)), violations.slice(1).map(violation)),
+    first && violation(first),
+    others.length && make("details more",
+      make("summary", `${others.length} more violation${others.length > 1 ? "s" : ""} in this run`),
+      others.map((each) => violation(each, each.cause?.text === first.cause?.text))),
     notes.map((each) => make("p note", prose(each))));
 }
 
@@ -235,13 +240,25 @@ function allValues({ values }) {
     make("dl", Object.entries(values).map(([name, value]) => [make("dt", name), make("dd", value)])));
 }
 
-function violation({ step, sentence, clause, rule, page, cost, verb, contradicts }) {
+// The harm comes first. The name of a property reads as good news, so it is always labelled as violated.
+function violation({ step, sentence, clause, rule, page, cost, verb, contradicts, invariant, cause }, isCauseTold) {
+  const [, headline, detail] = sentence.match(/^(.*?(?:\. |$))(.*)$/s);
+  const id = engine.site && page ? link(clause, `${engine.site}${page}.html#${clause}`) : clause;
   return make("div violation",
-    make("p", make("b", `Step ${step} ${verb}: ${sentence}`)),
+    make("p harm", make("b", `✗ Step ${step} ${verb}: ${headline}`), make("span", detail)),
     contradicts.map(([at, label]) => make("p", button(`It contradicts step ${at}: ${label}`, () => go({ at })))),
     cost && make("p", make("b", "What it can cost: "), cost),
-    make("p clause", engine.site && page ? link(clause, `${engine.site}${page}.html#${clause}`) : clause,
-      ": ", prose(rule)));
+    invariant && make("p", make("b", "Violated property: "), `“${invariant}”`),
+    !cause && make("p clause", id, ": ", prose(rule)),
+    cause && !isCauseTold && [make("p cause", make("b", "Cause: "), prose(cause.text)),
+      cause.clauses.map((each) => wholeRule(cause.heading, each))]);
+}
+
+// A defect may break any of a rule's cases, so the rule's first sentence is never quoted alone.
+function wholeRule(heading, { id, title, sentence, why, page }) {
+  return folded("cause", [make("b", `${heading}: `), `${id} `, prose(title)], () => [
+    [sentence, ...why.split("\n")].map((each) => make("p", prose(each))),
+    engine.site && make("p", link("Read it in the chapter", `${engine.site}${page}.html#${id}`))]);
 }
 
 function guide({ question, text, progress, back, answers, beside, what_if, following }) {
@@ -366,4 +383,5 @@ addEventListener("keydown", (event) => {
 addEventListener("hashchange", openAddress);
 if (engine.site) Object.assign($("site"), { href: `${engine.site}index.html`, hidden: false });
 connectFilm();
+connectPreview();
 openAddress();

@@ -7,8 +7,9 @@ const held = new Set(); // the messages that Play and Step leave in flight
 let playing = null; // stands for the present run of `play`, so that an earlier one ends
 
 const wait = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds));
-const travelTime = () => (matchMedia("(prefers-reduced-motion)").matches ? 0 : TRAVEL / $("speed").value);
-const isDue = (name) => shown.film.due === name && shown.film.stops.includes(shown.film.frame);
+const prefersStillness = () => matchMedia("(prefers-reduced-motion)").matches;
+const travelTime = () => (prefersStillness() ? 0 : TRAVEL / $("speed").value);
+const isDue = (name) => Boolean(shown) && shown.film.due === name && shown.film.stops.includes(shown.film.frame);
 const isBroken = () => shown.film.frames[shown.film.frame][1] === "breach";
 const arrowed = (label) => label.replace(" -> ", " → ");
 
@@ -73,13 +74,14 @@ function showFilm(milliseconds) {
   const focused = document.activeElement.dataset.name;
   for (const id of held) if (!flights.some((each) => each.id === id)) held.delete(id);
   fill($("happened"), frame && make("small", `Step ${shown.at} `), arrowed(frames[frame][0]));
-  fill($("judged"), !shown.beside && [verdictOf(panel), !shown.guide && rulesHeading(panel, 0)]);
+  fill($("judged"), !shown.beside && [verdictOf(panel), !shown.guide && !panel.violations[0]?.cause && rulesHeading(panel, 0)]);
   $("earlier").ariaDisabled = String(!frame);
   $("later").ariaDisabled = String(isBroken());
   $("walk").style.setProperty("--above", `${$("walk").offsetTop}px`);
   showReasons(shown.film);
   showTimeline();
-  drawStage();
+  if (!$("film").contains($("stage"))) $("film").prepend($("stage")); // the first page borrows it
+  drawStage(shown);
   drawFlights(milliseconds);
   if (focused) (partNamed(focused) ?? $("stage").querySelector(".due, .flight") ?? $("play")).focus({ preventScroll: true });
 }
@@ -220,7 +222,7 @@ function connectFilm() {
   $("whole").onclick = () => openMenu($("whole").dataset.name, "The whole cluster");
   $("menu").onkeydown = menuKey;
   for (const dialog of [$("menu"), $("text")]) dialog.onclick = ({ target }) => target === dialog && dialog.close();
-  const redraw = () => shown?.film && drawFlights();
+  const redraw = () => $("stage").clientWidth && drawFlights();
   $("stage").addEventListener("scroll", ({ target }) => target.matches(".callers, .keepers") && target.scrollHeight > target.clientHeight && redraw(), true);
   new ResizeObserver(() => { places.clear(); redraw(); }).observe($("stage"));
 }

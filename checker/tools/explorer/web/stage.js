@@ -4,15 +4,17 @@
 
 const CROWD = 12; // with more messages in flight, each shows only its kind
 const FEW_CALLERS = 3; // a cluster with no more has room for larger text
+let staged = null; // the screen that is drawn: the open run's, or that of the first page's preview
 let places = new Map(); // where each message waits, so that it stays there
 
 const partNamed = (name) => $("stage").querySelector(`[data-name="${CSS.escape(name)}"]`);
 const lastDigits = (offsets) => offsets.replace(/\d{3,}(\d\d)/g, "…$1");
 const isFact = ({ kind }) => kind === "fact";
 
-function drawStage() {
+function drawStage(screen) {
+  staged = screen;
   const scrolled = $("stage").querySelector(".keepers")?.scrollLeft ?? 0;
-  fill($("stage"), shown.sides.map(cluster));
+  fill($("stage"), staged.sides.map(cluster));
   for (const keepers of $("stage").querySelectorAll(".keepers")) {
     keepers.scrollLeft = scrolled;
     const changed = [...keepers.querySelectorAll(".changed:not(.fact)")].pop();
@@ -39,9 +41,9 @@ function cluster(panel, index) {
   table.style.gridTemplateColumns = `var(--head) ${"max-content ".repeat(segments)} 1fr`;
   table.style.gridTemplateRows = keepers.boxes.map(({ kind, text }) => `var(--${text || kind}-row)`).join(" ");
   return make(`div cluster ${callers.boxes.length <= FEW_CALLERS ? "roomy" : ""}`,
-    shown.beside && make("div heading", rulesHeading(panel, index), verdictOf(panel)),
+    staged.beside && make("div heading", rulesHeading(panel, index), verdictOf(panel)),
     make("div callers", callers.boxes.map((each) => node(each, index === 0))),
-    !shown.beside && Object.assign(make("div"), { id: "network", role: "group", ariaLabel: "Messages in flight" }),
+    !staged.beside && Object.assign(make("div"), { id: "network", role: "group", ariaLabel: "Messages in flight" }),
     table);
 }
 
@@ -56,7 +58,7 @@ function node({ kind, title, text, boxes, style, note }, isLive) {
   if (isLive) {
     name.dataset.name = title;
     name.ariaHasPopup = "dialog";
-    element.classList.toggle("acting", shown.film.actor === title);
+    element.classList.toggle("acting", staged.film.actor === title);
     name.classList.toggle("due", isDue(title));
     element.onclick = () => openMenu(title, `${title} ${text}`, [facts.map(box),
       boxes.filter((each) => each.note).map((each) => make("p", `${each.title}: ${each.note}`))]);
@@ -137,7 +139,7 @@ const ends = ({ sender, to }) => `${sender} → ${to}`.replace("the clients", "c
 
 function drawFlights(milliseconds = 0, more = []) {
   if (!$("network")) return;
-  const flights = shown.film.flights.filter((each) => $("routine").checked || !each.is_routine || held.has(each.id))
+  const flights = staged.film.flights.filter((each) => $("routine").checked || !each.is_routine || held.has(each.id))
     .concat(more);
   const isCrowded = flights.length > CROWD, before = places;
   fill($("network")).classList.toggle("crowded", isCrowded);
